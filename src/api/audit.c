@@ -1,5 +1,8 @@
 /* The audit log's writer. It uses two buffers: the event loop appends lines to `filling`, up to a limit, while the
- * thread "audit" writes `writing` to the file. They are swapped when a write starts. */
+ * thread "audit" writes `writing` to the file. They are swapped when a write starts.
+ *
+ * When `filling` is full or a write fails, events are dropped and counted in `dropped`. report_dropped() later
+ * writes that count as a line of its own. */
 #include "api/audit.h"
 
 #include "base/log.h"
@@ -31,26 +34,26 @@ struct audit {
     struct buf scratch;
     char cluster[40]; /* the JSON member that accompanies each revision */
     struct lines filling;
-    struct lines writing; /* owned by the job while is_writing */
-    uint64_t missing;     /* dropped events that no line has reported yet */
-    bool is_refused;      /* set by the job: `writing` could not be written */
+    struct lines writing;  /* owned by the job while is_writing */
+    uint64_t dropped;      /* dropped events that no line has reported yet */
+    bool has_write_failed; /* set by the job: `writing` could not be written */
     bool is_writing;
-    bool is_closing;
-    bool must_reopen;
-    bool has_reads;
+    bool is_closing;  /* The thread is closed; only audit_flush_at_exit() writes. */
+    bool must_reopen; /* Reopen the file before the next write. */
+    bool has_reads;   /* --audit-reads */
     bool is_local_time;
 };
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
 /* The logger's fallback sink, normally standard error. It is called when a write to the file fails. */
-static void on_refused(void *ctx, enum log_level, struct slice)
+static void on_write_failed(void *ctx, enum log_level, struct slice)
 {
     struct audit *audit = ctx;
-    audit->is_refused = true;
+    audit->has_write_failed = true;
 }
 
-static void run(struct job *job)
+static void write_job_run(struct job *job)
 {
     struct audit *audit = CONTAINER_OF(job, struct audit, job);
     logging_write(audit->file, buf_slice(&audit->writing.text));
@@ -60,6 +63,7 @@ static void run(struct job *job)
 
 static void on_written(struct job *job);
 
+/* Swaps the buffers and starts the write on the thread. */
 static void write_now(struct audit *audit)
 {
     struct lines empty = audit->writing;
@@ -70,10 +74,11 @@ static void write_now(struct audit *audit)
         logging_reopen(audit->file);
     }
     audit->is_writing = true;
-    audit->job = (struct job){.run = run, .done = on_written};
+    audit->job = (struct job){.run = write_job_run, .done = on_written};
     executor_submit(audit->thread, &audit->job);
 }
 
+/* Starts a write now if the buffer is half full or the file must be reopened, and otherwise after DELAY_NS. */
 static void write_when_due(struct audit *audit)
 {
     if (audit->is_writing || audit->is_closing) {
@@ -94,10 +99,11 @@ static void on_timer(struct timer *timer)
     }
 }
 
-static void note_written(struct audit *audit)
+/* Empties `writing`. If the write failed, its events count as dropped. */
+static void finish_write(struct audit *audit)
 {
-    audit->missing += audit->is_refused ? audit->writing.events : 0;
-    audit->is_refused = false;
+    audit->dropped += audit->has_write_failed ? audit->writing.events : 0;
+    audit->has_write_failed = false;
     audit->writing.events = 0;
     buf_reset(&audit->writing.text);
 }
@@ -106,7 +112,7 @@ static void on_written(struct job *job)
 {
     struct audit *audit = CONTAINER_OF(job, struct audit, job);
     audit->is_writing = false;
-    note_written(audit);
+    finish_write(audit);
     write_when_due(audit);
 }
 
@@ -119,7 +125,7 @@ static void on_written(struct job *job)
 
 /* Returns the timestamp and caller fields. All lines of one event-loop iteration share them, so the clock is read
  * once. */
-static struct slice turn_head(struct audit *audit)
+static struct slice cached_head(struct audit *audit)
 {
     mono_ns now = loop_now(audit->loop);
     struct buf *head = &audit->head;
@@ -133,75 +139,76 @@ static struct slice turn_head(struct audit *audit)
     return buf_slice(head);
 }
 
-static inline uint8_t *put(uint8_t *at, struct slice text)
+static inline uint8_t *put(uint8_t *pos, struct slice text)
 {
-    memcpy(at, text.data, text.len);
-    return at + text.len;
+    memcpy(pos, text.data, text.len);
+    return pos + text.len;
 }
 
-static inline uint8_t *put_text(uint8_t *at, struct slice name, struct slice text)
+/* Appends a JSON member, unless its value is empty. `name` includes the comma and the colon. */
+static inline uint8_t *put_text(uint8_t *pos, struct slice name, struct slice text)
 {
-    return text.len == 0 ? at : log_json_put(put(at, name), text);
+    return text.len == 0 ? pos : log_json_put(put(pos, name), text);
 }
 
-static inline uint8_t *put_number(uint8_t *at, struct slice name, uint64_t number)
+static inline uint8_t *put_number(uint8_t *pos, struct slice name, uint64_t number)
 {
     if (number != 0) {
-        at = put(at, name);
-        at += u64_text(number, (char *)at);
+        pos = put(pos, name);
+        pos += u64_text(number, (char *)pos);
     }
-    return at;
+    return pos;
 }
 
-static void warn_missing(const struct audit *audit)
+static void warn_dropped(const struct audit *audit)
 {
     LOG_WARN(&audit->log, "dropped audit log records because the disk is full or slow",
-             log_u64("lines", audit->missing));
+             log_u64("lines", audit->dropped));
 }
 
 /* Appends a line with the number of dropped events, once at least half of the buffer is free again. */
-static void report_missing(struct audit *audit)
+static void report_dropped(struct audit *audit)
 {
     struct lines *lines = &audit->filling;
-    if (audit->missing == 0 || lines->text.len > PENDING_MAX / 2) {
+    if (audit->dropped == 0 || lines->text.len > PENDING_MAX / 2) {
         return;
     }
     buf_append_slice(&lines->text, SLICE("{\"level\":\"warn"));
-    buf_append_slice(&lines->text, turn_head(audit));
+    buf_append_slice(&lines->text, cached_head(audit));
     buf_printf(&lines->text, "\"lines are missing here\",\"lines\":%llu}\n",
-               (unsigned long long)audit->missing);
-    lines->events += audit->missing;
-    warn_missing(audit);
-    audit->missing = 0;
+               (unsigned long long)audit->dropped);
+    lines->events += audit->dropped;
+    warn_dropped(audit);
+    audit->dropped = 0;
 }
 
 void audit_write(struct audit *audit, const struct audit_event *event)
 {
     enum { NAMES_LEN = 256 }; /* bounds field names, punctuation and numbers */
     struct buf *out = &audit->filling.text;
-    struct slice head = turn_head(audit);
+    struct slice head = cached_head(audit);
     struct slice method = slice_str(event->method);
     struct slice client = slice_str(event->client);
     struct slice error = slice_str(event->error == NULL ? "" : event->error);
     size_t text_len = method.len + event->user.len + client.len + event->request.len + error.len;
-    report_missing(audit);
+    report_dropped(audit);
     if (out->len >= PENDING_MAX) {
-        audit->missing++;
+        audit->dropped++;
         return;
     }
-    uint8_t *at =
+    uint8_t *pos =
         buf_reserve(out, head.len + NAMES_LEN + event->fields.len + LOG_JSON_LEN_MAX(text_len));
-    at = put(at, SLICE("{\"level\":\"info"));
-    at = log_json_put(put(at, head), method);
-    at = put_text(at, SLICE(",\"user\":"), event->user);
-    at = put_text(at, SLICE(",\"client\":"), client);
-    at = put_text(at, SLICE(",\"request\":"), event->request);
-    at = put_number(at, SLICE(",\"revision\":"), (uint64_t)event->revision);
-    at = event->revision == 0 ? at : put(at, slice_str(audit->cluster));
-    at = put_text(at, SLICE(",\"error\":"), error);
-    at = event->fields.len == 0 ? at : put(at, event->fields);
-    at = put(at, SLICE("}\n"));
-    out->len = (size_t)(at - out->data);
+    pos = put(pos, SLICE("{\"level\":\"info"));
+    pos = log_json_put(put(pos, head), method);
+    pos = put_text(pos, SLICE(",\"user\":"), event->user);
+    pos = put_text(pos, SLICE(",\"client\":"), client);
+    pos = put_text(pos, SLICE(",\"request\":"), event->request);
+    pos = put_number(pos, SLICE(",\"revision\":"), (uint64_t)event->revision);
+    pos = event->revision == 0 ? pos : put(pos, slice_str(audit->cluster));
+    pos = put_text(pos, SLICE(",\"error\":"), error);
+    pos = event->fields.len == 0 ? pos : put(pos, event->fields);
+    pos = put(pos, SLICE("}\n"));
+    out->len = (size_t)(pos - out->data);
     audit->filling.events++;
     write_when_due(audit);
 }
@@ -227,8 +234,8 @@ void audit_flush_at_exit(struct audit *audit)
     buf_fini(&audit->writing.text);
     audit->writing = audit->filling;
     audit->filling = (struct lines){0};
-    run(&audit->job);
-    note_written(audit);
+    write_job_run(&audit->job);
+    finish_write(audit);
 }
 
 bool audit_has_reads(const struct audit *audit)
@@ -260,7 +267,7 @@ FALLIBLE audit_open(struct env *env, struct loop *loop, const struct config *con
     options.is_queued = false;      /* the audit log has its own thread and queue */
     options.defers_threads = false;
     options.warnings = config_log(config);
-    options.standard_error = (struct log_sink){.fn = on_refused, .ctx = audit};
+    options.standard_error = (struct log_sink){.fn = on_write_failed, .ctx = audit};
     enum err err = logging_open(&options, &audit->file, why);
     if (err != ERR_OK) {
         mem_free(audit);
@@ -291,8 +298,8 @@ void audit_close(struct audit **audit_ptr)
     }
     *audit_ptr = NULL;
     audit_flush_at_exit(audit);
-    if (audit->missing > 0) {
-        warn_missing(audit);
+    if (audit->dropped > 0) {
+        warn_dropped(audit);
     }
     logging_close(&audit->file);
     buf_fini(&audit->writing.text);

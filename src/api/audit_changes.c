@@ -1,3 +1,8 @@
+/* A delete of many keys is logged as follows (see audit_changes.h):
+ *   1. write_first_line() writes the request's own line, with the keys that fit into INLINE_BYTES.
+ *   2. If keys remain, a cursor into the request's revision joins the backlog.
+ *   3. A timer calls write_continuation_line() for the oldest cursor, one "KeysDeleted" line at a time.
+ * Keys that were compacted first, or that find the backlog full, are only counted, in the field `unlisted`. */
 #include "api/audit_changes.h"
 
 #include "base/digest.h"
@@ -10,11 +15,11 @@
 /* Key bytes in a request's own line, and in each line that follows it. A key that does not fit goes
  * into the next line, alone if necessary: keys are never truncated. */
 #define INLINE_BYTES ((size_t)4096)
-#define FOLLOWING_BYTES ((size_t)32 * 1024)
+#define CONTINUATION_BYTES ((size_t)32 * 1024)
 /* Rows read for one line, puts included: about 0.1 ms. */
 #define ROWS_MAX 1024
-/* Requests whose keys wait to be listed. Beyond that, keys are only counted, as `unlisted`. It takes
- * a log disk that stalls while this many large deletes are applied. */
+/* Requests whose keys wait to be listed. Beyond that, keys are only counted, as `unlisted`. That happens only if the
+ * audit log's disk stalls while this many large deletes are applied. */
 #define BACKLOG_MAX 4096
 /* How often a full log is checked for room. */
 #define RETRY_NS (10 * NS_PER_MS)
@@ -22,14 +27,14 @@
 /* A position in the deleted keys of one revision. */
 struct key_cursor {
     struct revision next;
-    uint64_t left; /* keys that no line has yet */
+    uint64_t keys_left; /* keys that no line has yet */
 };
 
 /* A request with more deleted keys than its line holds. Owns its strings. */
 struct pending_keys {
     struct list link; /* audit_changes.backlog */
     struct key_cursor cursor;
-    const char *cause; /* static */
+    const char *cause; /* a static string: the request's name, or "LeaseExpired" */
     char *client;
     struct buf user;
 };
@@ -55,8 +60,8 @@ struct key_scan {
     struct key_cursor *cursor;
     size_t bytes_left;
     size_t rows_left;
-    bool takes_any_length; /* of the next key, so that each following line makes progress */
-    bool is_full;
+    bool takes_any_length; /* accept the next key however long, so that the line makes progress */
+    bool is_full;          /* The scan stopped at the line's limit of bytes or rows. */
 };
 
 static void put_base64(struct slice bytes, struct buf *out)
@@ -66,6 +71,7 @@ static void put_base64(struct slice bytes, struct buf *out)
     buf_append_byte(out, '"');
 }
 
+/* Adds a key to the items of "deleted_keys", or of "deleted_keys_base64" if it is not UTF-8. */
 static void add_key(struct audit_changes *changes, struct slice key)
 {
     bool is_text = utf8_valid(key);
@@ -78,6 +84,8 @@ static void add_key(struct audit_changes *changes, struct slice key)
     }
 }
 
+/* Adds the key of a tombstone to the line. Returns false to stop: at the end of the revision, when the line is full,
+ * or after the last deleted key. A full line leaves the cursor at the first row not consumed. */
 static bool scan_row(void *ctx, struct revision rev, bool is_delete, struct slice raw)
 {
     struct key_scan *scan = ctx;
@@ -102,7 +110,7 @@ static bool scan_row(void *ctx, struct revision rev, bool is_delete, struct slic
     scan->bytes_left -= MIN(row.key.len, scan->bytes_left);
     scan->takes_any_length = false;
     add_key(scan->changes, row.key);
-    return --cursor->left > 0;
+    return --cursor->keys_left > 0;
 }
 
 static void put_array(const char *name, const struct buf *items, struct buf *out)
@@ -114,14 +122,15 @@ static void put_array(const char *name, const struct buf *items, struct buf *out
     }
 }
 
-static void give_up_keys(struct audit_changes *changes, struct key_cursor *cursor)
+/* Logs only the number of the remaining keys, and marks the cursor as finished. */
+static void count_as_unlisted(struct audit_changes *changes, struct key_cursor *cursor)
 {
-    buf_printf(&changes->fields, ",\"unlisted\":%" PRIu64, cursor->left);
+    buf_printf(&changes->fields, ",\"unlisted\":%" PRIu64, cursor->keys_left);
     LOG_WARN(server_log(changes->server),
              "the audit record of a delete request is incomplete: some deleted keys are counted "
              "but not named",
-             log_u64("revision", (uint64_t)cursor->next.main), log_u64("keys", cursor->left));
-    cursor->left = 0;
+             log_u64("revision", (uint64_t)cursor->next.main), log_u64("keys", cursor->keys_left));
+    cursor->keys_left = 0;
 }
 
 /* Appends one line's keys to changes->fields and advances the cursor. */
@@ -130,7 +139,7 @@ static void put_keys(struct audit_changes *changes, struct key_cursor *cursor, b
     struct key_scan scan = {
         .changes = changes,
         .cursor = cursor,
-        .bytes_left = is_inline ? INLINE_BYTES : FOLLOWING_BYTES,
+        .bytes_left = is_inline ? INLINE_BYTES : CONTINUATION_BYTES,
         .rows_left = ROWS_MAX,
         .takes_any_length = !is_inline,
     };
@@ -139,14 +148,15 @@ static void put_keys(struct audit_changes *changes, struct key_cursor *cursor, b
     server_history_from(changes->server, cursor->next, scan_row, &scan);
     put_array("deleted_keys", &changes->text_keys, &changes->fields);
     put_array("deleted_keys_base64", &changes->binary_keys, &changes->fields);
-    if (cursor->left > 0 && !scan.is_full) {
-        give_up_keys(changes, cursor); /* compaction was faster */
+    if (cursor->keys_left > 0 && !scan.is_full) {
+        count_as_unlisted(changes, cursor); /* The remaining tombstones are compacted or corrupt. */
     }
 }
 
 /* ---- the backlog ----------------------------------------------------------------------------- */
 
-static void write_following_line(struct audit_changes *changes)
+/* Writes the next line for the oldest request of the backlog, and removes the request when all keys are listed. */
+static void write_continuation_line(struct audit_changes *changes)
 {
     struct pending_keys *pending = CONTAINER_OF(changes->backlog.next, struct pending_keys, link);
     buf_reset(&changes->fields);
@@ -163,7 +173,7 @@ static void write_following_line(struct audit_changes *changes)
     if (changes->fields.len > len_without_keys) {
         audit_write(changes->audit, &event);
     }
-    if (pending->cursor.left == 0) {
+    if (pending->cursor.keys_left == 0) {
         list_del(&pending->link);
         changes->backlog_count--;
         mem_free(pending->client);
@@ -177,7 +187,7 @@ static void backlog_on_timer(struct timer *timer)
     struct audit_changes *changes = CONTAINER_OF(timer, struct audit_changes, timer);
     bool has_room = audit_has_room(changes->audit);
     if (has_room) {
-        write_following_line(changes);
+        write_continuation_line(changes);
     }
     if (changes->backlog_count > 0) {
         timer_start(changes->loop, timer, loop_now(changes->loop) + (has_room ? 0 : RETRY_NS));
@@ -200,7 +210,8 @@ static void backlog_add(struct audit_changes *changes, const struct audit_event 
 
 /* ---- a request's own line -------------------------------------------------------------------- */
 
-/* In hexadecimal, as etcdctl prints them; many JSON tools would round a 64-bit number. */
+/* Appends the "leases" array. IDs are hexadecimal, as etcdctl prints them; many JSON tools would round a 64-bit
+ * number. */
 static void put_leases(const lease_id *leases, size_t count, struct buf *out)
 {
     for (size_t i = 0; i < count; i++) {
@@ -222,6 +233,7 @@ static lease_id lease_named_by(enum request_kind kind, const void *message)
                                         : 0;
 }
 
+/* Appends which branch ran in the Txn and in each nested Txn. */
 static void put_branches(const struct txn_summary *summary, struct buf *out)
 {
     buf_append_str(out, summary->succeeded[0] ? ",\"succeeded\":true" : ",\"succeeded\":false");
@@ -232,26 +244,27 @@ static void put_branches(const struct txn_summary *summary, struct buf *out)
     buf_append_str(out, summary->txn_count > 1 ? "]" : "");
 }
 
-/* Adds to what changes->fields holds already. `cause` is a static string. */
+/* Writes the event with its leases, branches and first deleted keys, and queues the remaining keys. Fields that are
+ * already in changes->fields are kept. `cause` is a static string. */
 static void write_first_line(struct audit_changes *changes, struct audit_event event,
                              const char *cause, lease_id lease, const struct txn_summary *summary)
 {
     struct buf *fields = &changes->fields;
     struct key_cursor cursor = {.next = {.main = event.revision},
-                                .left = summary == NULL ? 0 : summary->deleted};
+                                .keys_left = summary == NULL ? 0 : summary->deleted};
     put_leases(&lease, lease != 0, fields);
     if (summary != NULL && summary->txn_count > 0) {
         put_branches(summary, fields);
         put_leases(summary->leases, summary->lease_count, fields);
     }
-    if (cursor.left > 0) {
-        buf_printf(fields, ",\"deleted\":%" PRIu64, cursor.left);
+    if (cursor.keys_left > 0) {
+        buf_printf(fields, ",\"deleted\":%" PRIu64, cursor.keys_left);
         put_keys(changes, &cursor, true);
     }
-    if (cursor.left > 0 && changes->backlog_count == BACKLOG_MAX) {
-        give_up_keys(changes, &cursor);
+    if (cursor.keys_left > 0 && changes->backlog_count == BACKLOG_MAX) {
+        count_as_unlisted(changes, &cursor);
     }
-    if (cursor.left > 0) {
+    if (cursor.keys_left > 0) {
         backlog_add(changes, &event, cause, cursor);
     }
     event.fields = buf_slice(fields);
@@ -280,6 +293,7 @@ void audit_changes_put_v2_key(struct slice key, struct buf *out)
 
 /* ---- events without a client request ---------------------------------------------------------- */
 
+/* Logs a deletion that no client waits for: a lease expired, or the request was canceled, timed out or is replayed. */
 static void log_deletion(void *ctx, const struct server_deletion *deletion)
 {
     struct audit_changes *changes = ctx;
@@ -356,7 +370,7 @@ void audit_changes_free(struct audit_changes **changes)
         if (!audit_has_room(old->audit)) {
             audit_flush_at_exit(old->audit);
         }
-        write_following_line(old);
+        write_continuation_line(old);
     }
     buf_fini(&old->fields);
     buf_fini(&old->text_keys);

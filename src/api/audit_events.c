@@ -30,11 +30,12 @@ static bool is_change(enum request_kind kind)
            kind == REQUEST_MOVE_LEADER || kind == REQUEST_DOWNGRADE;
 }
 
-static bool is_refusal(enum grpc_status status)
+static bool is_auth_denial(enum grpc_status status)
 {
     return status == GRPC_PERMISSION_DENIED || status == GRPC_UNAUTHENTICATED;
 }
 
+/* Matches field names that contain "password" or "token", with either case of the first letter. */
 static bool is_secret(const char *name)
 {
     return strstr(name, "assword") != NULL || strstr(name, "oken") != NULL;
@@ -56,21 +57,21 @@ static void write_number(const char *name, uint64_t number, struct buf *out)
     }
 }
 
-/* Writes a message that has no text form of its own, such as `name:"ann" perm:<key:"a" >`. Use it only for messages
- * without stored values: those about members, users, roles and watches. */
+/* Writes a protobuf message by reflection, in the form `name:"ann" perm:<key:"a" >`, without secrets and empty
+ * fields. Use it only for messages without stored values: those about members, users, roles and watches. */
 static void write_fields(const ProtobufCMessage *message, struct buf *out)
 {
     const ProtobufCMessageDescriptor *type = message->descriptor;
     for (unsigned i = 0; i < type->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &type->fields[i];
-        const void *at = (const uint8_t *)message + field->offset;
+        const void *value = (const uint8_t *)message + field->offset;
         if (is_secret(field->name)) {
             continue;
         }
         if (field->label == PROTOBUF_C_LABEL_REPEATED) {
             size_t count = *(const size_t *)(const void *)((const uint8_t *)message +
                                                            field->quantifier_offset);
-            char *const *texts = *(char *const *const *)at;
+            char *const *texts = *(char *const *const *)value;
             for (size_t k = 0; k < count && field->type == PROTOBUF_C_TYPE_STRING; k++) {
                 struct buf redacted = {0}; /* such lists hold the URLs of members */
                 redact_urls(slice_str(texts[k]), &redacted);
@@ -78,18 +79,18 @@ static void write_fields(const ProtobufCMessage *message, struct buf *out)
                 buf_fini(&redacted);
             }
         } else if (field->type == PROTOBUF_C_TYPE_STRING) {
-            const char *text = *(char *const *)at;
+            const char *text = *(char *const *)value;
             write_text(field->name, text == NULL ? SLICE_EMPTY : slice_str(text), out);
         } else if (field->type == PROTOBUF_C_TYPE_BYTES) {
-            const ProtobufCBinaryData *bytes = at;
+            const ProtobufCBinaryData *bytes = value;
             write_text(field->name, slice_of(bytes->data, bytes->len), out);
         } else if (field->type == PROTOBUF_C_TYPE_UINT64 || field->type == PROTOBUF_C_TYPE_INT64) {
-            write_number(field->name, *(const uint64_t *)at, out);
+            write_number(field->name, *(const uint64_t *)value, out);
         } else if (field->type == PROTOBUF_C_TYPE_ENUM) {
-            write_number(field->name, *(const uint32_t *)at, out);
-        } else if (field->type == PROTOBUF_C_TYPE_MESSAGE && *(ProtobufCMessage *const *)at) {
+            write_number(field->name, *(const uint32_t *)value, out);
+        } else if (field->type == PROTOBUF_C_TYPE_MESSAGE && *(ProtobufCMessage *const *)value) {
             struct buf inner = {0};
-            write_fields(*(ProtobufCMessage *const *)at, &inner);
+            write_fields(*(ProtobufCMessage *const *)value, &inner);
             if (inner.len > 0) {
                 buf_printf(out, "%s:<%s> ", field->name, buf_cstr(&inner));
             }
@@ -115,10 +116,12 @@ static void write_request(const struct server_request *request, struct buf *out)
     trim_spaces(out);
 }
 
-static bool is_wanted(const struct audit *audit, const char *method,
-                      const struct server_request *request, enum grpc_status status)
+/* Returns true if the call is audited: denials and changes always, and reads with --audit-reads. `request` is NULL
+ * for a call that has no single server request. */
+static bool should_audit(const struct audit *audit, const char *method,
+                         const struct server_request *request, enum grpc_status status)
 {
-    if (is_refusal(status) || (request != NULL && is_change(request->kind))) {
+    if (is_auth_denial(status) || (request != NULL && is_change(request->kind))) {
         return true;
     }
     if (strcmp(method, "LeaseKeepAlive") == 0 || strcmp(method, "Watch") == 0) {
@@ -130,7 +133,8 @@ static bool is_wanted(const struct audit *audit, const char *method,
     return audit_has_reads(audit);
 }
 
-/* If `user` is empty, the name in the client's certificate is used. */
+/* Returns an event with the call's method and client. If `user` is empty, the name in the client's certificate is
+ * used. */
 static struct audit_event event_of(struct grpc_call *call, struct slice user, const char *error)
 {
     return (struct audit_event){
@@ -193,7 +197,7 @@ void rpc__audit(struct grpc_call *call, const struct server_request *request,
         write_snapshot_end(audit, call, error);
         return;
     }
-    if (!is_wanted(audit, rpc__method(call)->spec.name, request, status)) {
+    if (!should_audit(audit, rpc__method(call)->spec.name, request, status)) {
         return;
     }
     if (request == NULL) {
@@ -231,7 +235,7 @@ void rpc__audit_watch(struct grpc_call *call, const void *create, bool is_refuse
 static struct slice basic_user(struct http_request *request, struct buf *pair)
 {
     struct slice field = SLICE_EMPTY;
-    enum { SCHEME_LEN = 6 };
+    enum { SCHEME_LEN = 6 }; /* strlen("Basic ") */
     if (!http_header(request, "Authorization", &field) || field.len <= SCHEME_LEN ||
         base64_decode(slice_skip(field, SCHEME_LEN), pair) != ERR_OK) {
         return SLICE_EMPTY;
@@ -240,7 +244,8 @@ static struct slice basic_user(struct http_request *request, struct buf *pair)
     return slice_of(pair->data, colon == NULL ? 0 : (size_t)(colon - pair->data));
 }
 
-/* `path` is unescaped. Of the parameters only `recursive` is logged: others hold values. */
+/* Appends the key of a v2 keys request. `path` is unescaped. Of the parameters only `recursive` is logged: others
+ * hold values. */
 static void write_v2_fields(struct http_request *request, struct slice path, struct buf *out)
 {
     const struct slice keys = SLICE("/v2/keys");

@@ -1,10 +1,16 @@
+/* A "turn" is one queued bcrypt job (password_turn.h). Waiting turns are the leaves of a tree of groups:
+ *
+ *   class (administrator or not) -> user -> host -> password -> turns, in order of arrival
+ *
+ * groups_rotate() picks the next turn by following the first group at each level, and moves each of these groups
+ * behind its siblings. That is round robin on every level. */
 #include "api/password_turn.h"
 
 #include "base/digest.h"
 #include "base/mem.h"
 
-/* The maximum number of turns that are settled in one event-loop iteration: about 0.5 ms. */
-#define SETTLED_MAX 64
+/* The maximum number of turns that leave the queue in one event-loop iteration: about 0.5 ms. */
+#define DEQUEUES_MAX 64
 
 enum { LEVEL_CLASS, LEVEL_USER, LEVEL_HOST, LEVEL_PASSWORD, LEVEL_COUNT };
 
@@ -13,7 +19,7 @@ struct password_group {
     struct map_node node;
     struct password_group *parent; /* NULL for a class */
     struct list link;              /* among its siblings */
-    struct list members; /* The groups of the next level, or turns. The first is served next. */
+    struct list children; /* The groups of the next level, or turns. The first is served next. */
 };
 
 /* Invariant: while any turn waits, PASSWORD_TURNS_MAX turns are running or next_task is queued. */
@@ -28,6 +34,7 @@ struct password_turns {
     struct task next_task;
 };
 
+/* Identifies the turn's group at `level` by the path from the root to that level. */
 static uint64_t group_hash(const struct password_turn *turn, size_t level)
 {
     const uint64_t path[LEVEL_COUNT] = {turn->is_admin, turn->user, turn->host, turn->password};
@@ -46,6 +53,7 @@ static struct password_group *group_find(const struct password_turn *turn, size_
     return node == NULL ? NULL : CONTAINER_OF(node, struct password_group, node);
 }
 
+/* Appends the turn to its password's group, and creates the missing groups above it. */
 static void groups_join(struct password_turn *turn)
 {
     struct list *siblings = &turn->turns->waiting;
@@ -55,20 +63,21 @@ static void groups_join(struct password_turn *turn)
         if (group == NULL) {
             group = NEW(struct password_group);
             group->parent = turn->group;
-            list_init(&group->members);
+            list_init(&group->children);
             list_add_tail(siblings, &group->link);
             map_insert(&turn->turns->groups, &group->node, group_hash(turn, level));
         }
         turn->group = group;
-        siblings = &group->members;
+        siblings = &group->children;
     }
     list_add_tail(siblings, &turn->link);
 }
 
+/* Removes the turn from the tree, and frees the groups that become empty. */
 static void groups_leave(struct password_turn *turn)
 {
     list_del(&turn->link);
-    while (turn->group != NULL && list_empty(&turn->group->members)) {
+    while (turn->group != NULL && list_empty(&turn->group->children)) {
         struct password_group *group = turn->group;
         turn->group = group->parent;
         list_del(&group->link);
@@ -84,12 +93,14 @@ static struct password_turn *groups_rotate(struct password_turns *turns)
     for (size_t level = 0; level < LEVEL_COUNT; level++) {
         struct list *first = list_pop(siblings);
         list_add_tail(siblings, first);
-        siblings = &CONTAINER_OF(first, struct password_group, link)->members;
+        siblings = &CONTAINER_OF(first, struct password_group, link)->children;
     }
     return CONTAINER_OF(siblings->next, struct password_turn, link);
 }
 
-/* One host can send any number of different passwords, so those get only half of the reserve. */
+/* Returns by how much this turn may exceed the queue's memory limit, so that a flood cannot lock others out. The
+ * first turn of a user, or of an administrator's host, gets the whole reserve. An administrator's first turn with
+ * another password gets half, because one host can send any number of different passwords. */
 static uint64_t reserve_for(const struct password_turn *turn)
 {
     if (group_find(turn, turn->is_admin ? LEVEL_HOST : LEVEL_USER) == NULL) {
@@ -123,17 +134,19 @@ static void run(struct password_turns *turns, struct password_turn *turn)
     executor_submit(turns->pool, &turn->job);
 }
 
-static void on_next(struct task *task)
+/* Starts waiting turns while fewer than PASSWORD_TURNS_MAX run. A turn that needs no hash any more is completed
+ * instead. */
+static void start_waiting_turns(struct task *task)
 {
     struct password_turns *turns = CONTAINER_OF(task, struct password_turns, next_task);
     for (size_t i = 0; turns->running < PASSWORD_TURNS_MAX && !list_empty(&turns->waiting); i++) {
-        if (i == SETTLED_MAX) {
+        if (i == DEQUEUES_MAX) {
             loop_task_add(turns->loop, LOOP_INPUT, task);
             return;
         }
         struct password_turn *turn = groups_rotate(turns);
         password_turn_leave(turn);
-        if (turn->is_settled == NULL || !turn->is_settled(turn)) {
+        if (turn->finish_if_no_hash_needed == NULL || !turn->finish_if_no_hash_needed(turn)) {
             run(turns, turn);
         }
     }
@@ -146,7 +159,7 @@ struct password_turns *password_turns_new(struct loop *loop, struct executor *po
     turns->pool = pool;
     list_init(&turns->waiting);
     map_init(&turns->groups);
-    task_init(&turns->next_task, on_next);
+    task_init(&turns->next_task, start_waiting_turns);
     return turns;
 }
 

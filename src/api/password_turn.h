@@ -8,7 +8,7 @@
  * mostly themselves.
  *
  * Ownership: a turn is embedded in the request that waits for it. It belongs to the queue from password_turn_take()
- *            until done(), is_settled() or password_turn_leave().
+ *            until done(), finish_if_no_hash_needed() or password_turn_leave().
  * Threads:   loop thread only; run() on the pool.
  * Failure:   the memory of waiting turns is bounded; beyond the bound a turn is rejected. */
 #ifndef API_PASSWORD_TURN_H
@@ -33,7 +33,7 @@ struct password_turn {
     void (*done)(struct password_turn *turn); /* called on the loop after run() */
     /* Called after a wait, before run(). Returns true if no hash is needed any more and the callback has completed
      * the request. May be NULL. */
-    bool (*is_settled)(struct password_turn *turn);
+    bool (*finish_if_no_hash_needed)(struct password_turn *turn);
     uint64_t bytes;    /* memory that the request holds while it waits */
     bool is_admin;     /* The user has the role root, or manages users. */
     uint64_t user;     /* a hash of the name */

@@ -33,7 +33,7 @@ static void on_done(struct password_turn *turn)
     login->world->order[login->world->over++] = login->name;
 }
 
-static bool is_settled(struct password_turn *turn)
+static bool finish_if_no_hash_needed(struct password_turn *turn)
 {
     struct login *login = CONTAINER_OF(turn, struct login, turn);
     if (login->is_known) {
@@ -65,7 +65,10 @@ static void world_free(struct world *world)
 static struct login login_of(struct world *world, char name)
 {
     return (struct login){
-        .turn = {.run = on_run, .done = on_done, .is_settled = is_settled, .bytes = 1000},
+        .turn = {.run = on_run,
+                 .done = on_done,
+                 .finish_if_no_hash_needed = finish_if_no_hash_needed,
+                 .bytes = 1000},
         .world = world,
         .name = name,
     };

@@ -6,7 +6,8 @@
  *   heap         memory that malloc() has allocated or retains; allocs is an alias
  *   cmdline, symbol
  *
- * Function names are read from files, so responses are built on the thread pool. */
+ * Function names are read from files, so responses are built on the thread pool (submit_build_job()). A CPU profile
+ * first samples, from cpu_begin() until its time is up, the client disconnects or the server stops. */
 #include "api/v3rpc/rpc_priv.h"
 #include "codec/proto/pprof.h"
 #include "env/profiler.h"
@@ -23,10 +24,12 @@ enum pprof_kind {
     PPROF_SYMBOLS,
 };
 
+/* One request for a profile. It is freed after the response. */
 struct pprof_run {
     struct job job;
-    struct timer timer;         /* PPROF_CPU: ends the sampling */
-    struct rpc_lasting lasting; /* PPROF_CPU: ends the sampling at shutdown */
+    struct timer timer; /* PPROF_CPU: ends the sampling */
+    /* PPROF_CPU: the shutdown hook; its `api` is NULL once sampling has ended. */
+    struct rpc_lasting lasting;
     const struct web *web;
     const struct profiler *profiler;
     struct http_request *request;
@@ -45,11 +48,12 @@ struct pprof_run {
 
 /* Returns an address inside the function of a frame. All frames but the first hold return addresses, which may
  * already belong to the next function. */
-static uint64_t called_from(const uint64_t *frames, size_t index)
+static uint64_t frame_address(const uint64_t *frames, size_t index)
 {
     return frames[index] - (index > 0);
 }
 
+/* Encodes the sampled stacks of a CPU or thread profile in pprof's protobuf format. */
 static void write_stacks(struct pprof_run *run, struct profile_names *names)
 {
     static const struct pprof_type cpu[] = {{"samples", "count"}, {"cpu", "nanoseconds"}};
@@ -67,12 +71,12 @@ static void write_stacks(struct pprof_run *run, struct profile_names *names)
     uint64_t thread = 0;
     size_t depth = 0;
     for (size_t at = 0; profile_next(&run->profile, &at, &thread, &frames, &depth);) {
-        uint64_t places[PROFILE_DEPTH_MAX];
+        uint64_t locations[PROFILE_DEPTH_MAX];
         for (size_t i = 0; i < depth; i++) {
-            uint64_t address = called_from(frames, i);
-            places[i] = pprof_place(pprof, address, profiler->function(names, address));
+            uint64_t address = frame_address(frames, i);
+            locations[i] = pprof_place(pprof, address, profiler->function(names, address));
         }
-        pprof_sample(pprof, places, depth, values, profiler->thread(names, thread));
+        pprof_sample(pprof, locations, depth, values, profiler->thread(names, thread));
     }
     pprof_finish(&pprof, &run->out);
 }
@@ -86,7 +90,7 @@ static void write_stacks_text(struct pprof_run *run, struct profile_names *names
         buf_printf(&run->out, "thread %llu [%s]:\n", (unsigned long long)thread,
                    run->profiler->thread(names, thread));
         for (size_t i = 0; i < depth; i++) {
-            const char *function = run->profiler->function(names, called_from(frames, i));
+            const char *function = run->profiler->function(names, frame_address(frames, i));
             buf_printf(&run->out, "\t0x%llx %s\n", (unsigned long long)frames[i],
                        function == NULL ? "?" : function);
         }
@@ -94,6 +98,7 @@ static void write_stacks_text(struct pprof_run *run, struct profile_names *names
     }
 }
 
+/* Writes malloc's three totals as pseudo-functions. Allocations have no call stacks here. */
 static void write_heap(struct pprof_run *run)
 {
     static const struct pprof_type space[] = {{"inuse_space", "bytes"}};
@@ -109,8 +114,8 @@ static void write_heap(struct pprof_run *run)
         if (run->is_text) {
             buf_printf(&run->out, "%12lld %s\n", (long long)values[i], names[i]);
         } else {
-            uint64_t place = pprof_place(pprof, 0, names[i]);
-            pprof_sample(pprof, &place, 1, &values[i], NULL);
+            uint64_t location = pprof_place(pprof, 0, names[i]);
+            pprof_sample(pprof, &location, 1, &values[i], NULL);
         }
     }
     if (pprof != NULL) {
@@ -138,7 +143,7 @@ static void write_symbols(struct pprof_run *run, struct profile_names *names)
     }
 }
 
-static void run_work(struct job *job)
+static void build_response(struct job *job)
 {
     struct pprof_run *run = CONTAINER_OF(job, struct pprof_run, job);
     if (run->kind == PPROF_HEAP) {
@@ -174,6 +179,7 @@ static void reply(const struct pprof_run *run)
         web__reply_error(run->web, run->request, 500, run->why.text);
         return;
     }
+    /* A text response omits the last field, Content-Disposition. */
     web__reply_fields(run->web, run->request, 200, fields, is_text ? 2 : 3, buf_slice(&run->out));
 }
 
@@ -186,12 +192,13 @@ static void run_done(struct job *job)
     mem_free(run);
 }
 
-static void run_begin(struct pprof_run *run)
+static void submit_build_job(struct pprof_run *run)
 {
-    run->job = (struct job){.run = run_work, .done = run_done};
+    run->job = (struct job){.run = build_response, .done = run_done};
     executor_submit(env_pool(run->web->api->options.env, POOL_CODEC), &run->job);
 }
 
+/* Stops sampling and starts building the response. Further calls do nothing. */
 static void cpu_end(struct pprof_run *run)
 {
     struct loop *loop = run->web->api->options.loop;
@@ -203,7 +210,7 @@ static void cpu_end(struct pprof_run *run)
     run->lasting.api = NULL;
     run->profiler->stop(&run->profile);
     run->duration_ns = (uint64_t)(env_now_wall(run->web->api->options.env) - run->began);
-    run_begin(run);
+    submit_build_job(run);
 }
 
 static void cpu_timeout(struct timer *timer)
@@ -211,7 +218,7 @@ static void cpu_timeout(struct timer *timer)
     cpu_end(CONTAINER_OF(timer, struct pprof_run, timer));
 }
 
-static void cpu_stopped(struct rpc_lasting *lasting, enum status)
+static void cpu_on_shutdown(struct rpc_lasting *lasting, enum status)
 {
     cpu_end(CONTAINER_OF(lasting, struct pprof_run, lasting));
 }
@@ -233,7 +240,7 @@ static void cpu_begin(struct pprof_run *run, uint64_t seconds)
         mem_free(run);
         return;
     }
-    api__lasting_begin(api, &run->lasting, cpu_stopped);
+    api__lasting_begin(api, &run->lasting, cpu_on_shutdown);
     timer_init(&run->timer, cpu_timeout);
     timer_start(api->options.loop, &run->timer, loop_now(api->options.loop) + seconds * NS_PER_SEC);
     http_on_gone(run->request, cpu_on_disconnect, run);
@@ -254,7 +261,7 @@ static const struct {
     {"threadcreate", PPROF_THREADS, NULL},
 };
 
-static void index_page(const struct web *web, struct http_request *request)
+static void reply_with_index(const struct web *web, struct http_request *request)
 {
     struct buf page = {0};
     buf_append_str(&page, "<html>\n"
@@ -276,7 +283,7 @@ static void index_page(const struct web *web, struct http_request *request)
     buf_fini(&page);
 }
 
-static void cmdline(const struct web *web, struct http_request *request)
+static void reply_with_cmdline(const struct web *web, struct http_request *request)
 {
     const struct config_strings *args = &web->api->config->redacted_args;
     struct buf out = {0};
@@ -291,7 +298,7 @@ static void cmdline(const struct web *web, struct http_request *request)
 }
 
 /* Returns a query parameter that is a positive integer, or else `otherwise`. */
-static uint64_t number(struct http_request *request, const char *name, uint64_t otherwise)
+static uint64_t query_number(struct http_request *request, const char *name, uint64_t otherwise)
 {
     struct slice text;
     uint64_t value = 0;
@@ -301,50 +308,50 @@ static uint64_t number(struct http_request *request, const char *name, uint64_t 
                : otherwise;
 }
 
-static void begin(const struct web *web, struct http_request *request, enum pprof_kind kind)
+static void start_profile(const struct web *web, struct http_request *request, enum pprof_kind kind)
 {
     struct pprof_run *run = NEW(struct pprof_run);
-    uint64_t seconds = number(request, "seconds", SECONDS_DEFAULT);
+    uint64_t seconds = query_number(request, "seconds", SECONDS_DEFAULT);
     run->web = web;
     run->profiler = web->api->options.profiler;
     run->request = request;
     run->kind = kind;
-    run->is_text = kind != PPROF_CPU && number(request, "debug", 0) > 0;
+    run->is_text = kind != PPROF_CPU && query_number(request, "debug", 0) > 0;
     run->began = env_now_wall(web->api->options.env);
     run->addresses =
         slice_eq_str(http_method(request), "POST") ? http_body(request) : http_query(request);
     if (kind == PPROF_CPU) {
         cpu_begin(run, MIN(seconds, SECONDS_MAX));
     } else {
-        run_begin(run);
+        submit_build_job(run);
     }
 }
 
 void web__pprof(const struct web *web, struct http_request *request, struct slice name)
 {
-    static const char *const absent[] = {"block", "mutex", "trace"};
+    static const char *const unsupported[] = {"block", "mutex", "trace"};
     if (name.len == 0) {
-        index_page(web, request);
+        reply_with_index(web, request);
         return;
     }
     if (slice_eq_str(name, "cmdline")) {
-        cmdline(web, request);
+        reply_with_cmdline(web, request);
         return;
     }
     for (size_t i = 0; i < ARRAY_LEN(profiles); i++) {
         if (slice_eq_str(name, profiles[i].name) && web->api->options.profiler != NULL) {
-            begin(web, request, profiles[i].kind);
+            start_profile(web, request, profiles[i].kind);
             return;
         }
     }
-    for (size_t i = 0; i < ARRAY_LEN(absent); i++) {
-        if (slice_eq_str(name, absent[i])) {
+    for (size_t i = 0; i < ARRAY_LEN(unsupported); i++) {
+        if (slice_eq_str(name, unsupported[i])) {
             web__reply_error(
                 web, request, 501,
                 arena_printf(
                     http_arena(request),
                     "the %s profile is not available: this server does not measure lock contention",
-                    absent[i]));
+                    unsupported[i]));
             return;
         }
     }

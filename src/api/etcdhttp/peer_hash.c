@@ -16,7 +16,7 @@ struct hash_call {
     struct server_request request;
 };
 
-static void refuse(struct hash_call *call)
+static void reply_with_error(struct hash_call *call)
 {
     const char *text = status_row(call->request.status)->text;
     if (call->request.status == STATUS_COMPACTED) {
@@ -34,7 +34,7 @@ static void on_done(struct server_request *request)
     if (request->status != STATUS_OK ||
         pb_decode(request->arena, &etcdserverpb__hash_kvresponse__descriptor, request->reply,
                   &decoded, NULL) != ERR_OK) {
-        refuse(call);
+        reply_with_error(call);
         return;
     }
     const Etcdserverpb__HashKVResponse *hash = decoded;
@@ -64,8 +64,8 @@ static bool read_request(const struct web *web, struct http_request *http, int64
         return false;
     }
     enum err err = json_parse(http_arena(http), http_body(http), &json, NULL);
-    const struct json *given = err == ERR_OK ? json_get(json, "revision") : NULL;
-    bool is_bad = given != NULL && json_to_u64(given, &revision) != ERR_OK;
+    const struct json *revision_json = err == ERR_OK ? json_get(json, "revision") : NULL;
+    bool is_bad = revision_json != NULL && json_to_u64(revision_json, &revision) != ERR_OK;
     if (err != ERR_OK || json->kind != JSON_OBJECT || is_bad || revision > INT64_MAX) {
         web__reply_error(web, http, 400, "error unmarshalling request");
         return false;

@@ -8,6 +8,7 @@
 
 #include "rpc.pb-c.h"
 
+/* Responds with 200 and the header X-Etcd-Cluster-Id. */
 void web__reply_with_cluster(const struct web *web, struct http_request *request, const char *type,
                              struct slice body)
 {
@@ -34,14 +35,15 @@ static void reply_with_members(const struct web *web, struct http_request *reque
     buf_fini(&out);
 }
 
-static void members(const struct web *web, struct http_request *request)
+static void serve_members(const struct web *web, struct http_request *request)
 {
     if (web__is_get(web, request)) {
         reply_with_members(web, request);
     }
 }
 
-static void member_links(const struct web *web, struct http_request *request)
+/* GET /members/links: the state of this member's connections to its peers. */
+static void serve_links(const struct web *web, struct http_request *request)
 {
     struct buf out = {0};
     if (web__is_get(web, request)) {
@@ -51,7 +53,8 @@ static void member_links(const struct web *web, struct http_request *request)
     buf_fini(&out);
 }
 
-static void member_contact(const struct web *web, struct http_request *request)
+/* GET /members/contact: whether this member has just exchanged messages with its leader, or as leader with a quorum. */
+static void serve_contact(const struct web *web, struct http_request *request)
 {
     if (web__is_get(web, request)) {
         web__reply_with_cluster(web, request, "application/json",
@@ -60,7 +63,7 @@ static void member_contact(const struct web *web, struct http_request *request)
 }
 
 /* Reports whether a downgrade is in progress. */
-static void downgrade(const struct web *web, struct http_request *request)
+static void serve_downgrade_enabled(const struct web *web, struct http_request *request)
 {
     if (web__is_get(web, request)) {
         bool is_enabled = server_downgrade(web->api->server).major != 0;
@@ -71,14 +74,16 @@ static void downgrade(const struct web *web, struct http_request *request)
 
 /* Returns the cluster version that the peer port reports to a joining member.
  *
- * Compatibility: during a downgrade, upstream etcd joins only a cluster that reports the minor version above the
- * target. Upstream members report the target itself, and so reject the very release that the downgrade is for. */
+ * Compatibility: during a downgrade, it is the target plus one minor version, because upstream etcd joins only a
+ * cluster that reports that. Upstream members report the target itself, and so reject the very release that the
+ * downgrade is for. */
 const char *web__version_to_join(const struct web *web, struct http_request *request)
 {
     struct version version = server_downgrade(web->api->server);
     char *text = arena_alloc(http_arena(request), VERSION_TEXT);
     if (version.major == 0) {
-        /* Upstream refuses to join without a version. A leader records this one while a member has not started. */
+        /* Without a cluster version report 3.0.0, because upstream refuses to join without one. A leader records
+         * that version too while a member has not started. */
         const char *decided = server_cluster_version(web->api->server);
         return decided[0] != '\0' ? decided : "3.0.0";
     }
@@ -105,7 +110,7 @@ static void on_promoted(struct server_request *request)
         enum status status;
         unsigned http;
         const char *text; /* NULL: the default message of the status */
-    } refusals[] = {
+    } errors[] = {
         {STATUS_MEMBER_NOT_FOUND, 404, "membership: ID not found"},
         {STATUS_MEMBER_NOT_LEARNER, 412, "membership: can only promote a learner member"},
         {STATUS_LEARNER_NOT_READY, 412, NULL},
@@ -117,12 +122,13 @@ static void on_promoted(struct server_request *request)
         reply_with_members(promotion->web, promotion->http);
         return;
     }
-    for (size_t i = 0; i < ARRAY_LEN(refusals); i++) {
-        if (refusals[i].status == request->status) {
-            http = refusals[i].http;
-            text = refusals[i].text == NULL ? text : refusals[i].text;
+    for (size_t i = 0; i < ARRAY_LEN(errors); i++) {
+        if (errors[i].status == request->status) {
+            http = errors[i].http;
+            text = errors[i].text == NULL ? text : errors[i].text;
         }
     }
+    /* An automatic promotion, which no operator has requested, gets the server's detailed reason. */
     web__reply_error(promotion->web, promotion->http, http,
                      request->is_automatic && request->text != NULL ? request->text : text);
 }
@@ -136,10 +142,10 @@ static bool is_from_own_cluster(const struct web *web, const struct http_request
            cluster_id == server_cluster_id(web->api->server);
 }
 
-/* An upstream follower forwards its client's token, which is checked here as upstream checks it. An etcd.c
- * member sends the cluster ID instead: it has checked the permission itself, and may have no token, because
- * its client used a certificate or because it promotes itself. The cluster ID is no secret. Such a request
- * is trusted like a Raft message, and like those it is protected only by peer TLS. */
+/* Authorizes a forwarded promotion. An upstream follower forwards its client's token, which is checked here as
+ * upstream checks it. An etcd.c member sends the cluster ID instead: it has checked the permission itself, and may
+ * have no token, because its client used a certificate or because it promotes itself. The cluster ID is no secret.
+ * Such a request is trusted like a Raft message, and like those it is protected only by peer TLS. */
 static enum status may_promote(const struct web *web, struct http_request *http)
 {
     struct server *server = web->api->server;
@@ -154,6 +160,7 @@ static enum status may_promote(const struct web *web, struct http_request *http)
     return status == STATUS_OK ? server_permits_admin(server, &who) : status;
 }
 
+/* POST /members/promote/<decimal ID>: a follower forwards a MemberPromote to the leader. */
 static void promote(const struct web *web, struct http_request *http, struct slice id)
 {
     struct promotion *promotion = ARENA_NEW(http_arena(http), struct promotion);
@@ -202,7 +209,7 @@ struct replacement {
     Etcdserverpb__MemberRemoveRequest message;
 };
 
-/* The status 404 is left to leaders that lack this route. */
+/* Responds with the member list. An unknown member gets 410, because 404 means that the leader lacks this route. */
 static void on_replaced(struct server_request *request)
 {
     struct replacement *replacement = CONTAINER_OF(request, struct replacement, request);
@@ -215,7 +222,8 @@ static void on_replaced(struct server_request *request)
                      request->text != NULL ? request->text : status_row(request->status)->text);
 }
 
-/* The follower has checked its client's permission, and is trusted as in may_promote(). */
+/* POST /members/replace/<decimal ID>: a follower forwards the removal of a member that a host started with --join
+ * replaces. The follower has checked its client's permission, and is trusted as in may_promote(). */
 static void replace(const struct web *web, struct http_request *http, struct slice id)
 {
     struct replacement *replacement = ARENA_NEW(http_arena(http), struct replacement);
@@ -254,18 +262,18 @@ bool web__peer(const struct web *web, struct http_request *request, struct slice
     static const struct {
         const char *path;
         void (*serve)(const struct web *web, struct http_request *request);
-    } rows[] = {
-        {"/members", members},
-        {"/downgrade/enabled", downgrade},
-        {"/members/links", member_links},
-        {"/members/contact", member_contact},
+    } routes[] = {
+        {"/members", serve_members},
+        {"/downgrade/enabled", serve_downgrade_enabled},
+        {"/members/links", serve_links},
+        {"/members/contact", serve_contact},
         {"/members/hashkv", web__peer_hash},
         {"/leases", web__peer_renew},
         {"/leases/internal", web__peer_lease_time},
     };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        if (slice_eq_str(path, rows[i].path)) {
-            rows[i].serve(web, request);
+    for (size_t i = 0; i < ARRAY_LEN(routes); i++) {
+        if (slice_eq_str(path, routes[i].path)) {
+            routes[i].serve(web, request);
             return true;
         }
     }

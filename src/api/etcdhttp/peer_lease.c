@@ -19,7 +19,7 @@ struct lease_call {
     struct server_request request;
 };
 
-static void refuse(struct lease_call *call)
+static void reply_with_error(struct lease_call *call)
 {
     enum status status = call->request.status;
     bool is_renewal = call->request.kind == REQUEST_LEASE_RENEW;
@@ -41,7 +41,7 @@ static void on_done(struct server_request *request)
     const struct http_field type = {SLICE("Content-Type"), SLICE("application/protobuf")};
     struct slice body = request->reply;
     if (request->status != STATUS_OK) {
-        refuse(call);
+        reply_with_error(call);
         return;
     }
     if (request->kind == REQUEST_LEASE_TIME_TO_LIVE) { /* field 1 of a LeaseInternalResponse */
@@ -71,6 +71,7 @@ static void submit(const struct web *web, struct http_request *http, enum reques
     server_submit(web->api->server, &call->request);
 }
 
+/* Returns the decoded body of a POST. Otherwise responds with an error and returns NULL. */
 static void *decode(const struct web *web, struct http_request *http,
                     const ProtobufCMessageDescriptor *type)
 {

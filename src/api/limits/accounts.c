@@ -1,8 +1,17 @@
-/* What clients have used of their limits.
+/* Tracks how much of its limits each client has used, and computes how long a request must wait.
  *
- * The rule of a user and that of an address range have one account each, and all that match a client apply. The
- * default has an account per client, and applies to each bound that no enforced rule of that client sets. So a
- * rule for watchers, or a report-only rule, never lifts the default's request rate. Root is exempt from the default. */
+ * A rule (state/rule.h) sets bounds: rates (requests, bytes written, bytes read) and counts (watchers, connections).
+ * An account holds the usage under one rule: a token bucket per rate, and a counter per count. A variable named
+ * `bounds` is a bit set of RULE_BIT() values.
+ *
+ * A rule for a user or an address range has one account, and all such rules that match a client apply. The default
+ * rule has an account per client, and applies to each bound that no enforced rule of that client sets. So a rule for
+ * watchers, or a report-only rule, never lifts the default's request rate. Root is exempt from the default.
+ *
+ * For each request, waits.c calls:
+ *   1. accounts__plan(): finds the client's accounts (the "match"), and when each allows the request (the "plan");
+ *   2. accounts__charge(), unless it rejects the request: takes the request's cost (its "demand") from the buckets;
+ *   3. accounts__refund(), if the request is canceled while it waits. */
 #include "api/limits/limits_priv.h"
 
 #include "base/digest.h"
@@ -10,13 +19,14 @@
 /* Beyond this many accounts (3 MB), the default forgets those that were used least recently and have no request,
  * stream or counted connection. Such a client starts again with a full bucket. */
 #define IDLE_ACCOUNTS_MAX 10000
-#define EVICTION_STEPS 4
-/* Even a client that may make no request needs tokens, for renewals and for each run of a health check. */
+#define EVICTION_STEPS 4 /* accounts examined for each new one */
+/* The minimum login rate. Even a client that may make no request needs auth tokens, for lease renewals and for each
+ * run of a health check. */
 #define LOGINS_PER_SECOND_MIN 10
 
 /* A connection that counts against an account's connection limit, from its first request that can be limited until
- * it closes. A connection without a slot stays open, because it may carry renewals or the command that lifts the
- * limit. */
+ * it closes. A connection without a slot stays open, because it may carry lease renewals or the command that lifts
+ * the limit. */
 struct connection_slot {
     struct map_node node;
     struct list link;
@@ -49,7 +59,8 @@ static void slot_free(struct connection_slot *slot)
     account_unref(account);
 }
 
-static void account_forget(struct limit_account *account)
+/* Removes the account from its rule and frees its connection slots. Requests and streams may still reference it. */
+static void account_remove(struct limit_account *account)
 {
     LIST_FOR_EACH (&account->connection_slots, link) {
         slot_free(CONTAINER_OF(link, struct connection_slot, link));
@@ -62,17 +73,18 @@ static void account_forget(struct limit_account *account)
 void accounts__retire(struct loaded_rule *rule)
 {
     LIST_FOR_EACH (&rule->account_list, link) {
-        account_forget(CONTAINER_OF(link, struct limit_account, link));
+        account_remove(CONTAINER_OF(link, struct limit_account, link));
     }
 }
 
+/* While the rule has too many accounts, drops the least recently used ones that only the rule references. */
 static void evict_idle_accounts(struct loaded_rule *rule)
 {
     for (unsigned i = 0; i < EVICTION_STEPS && rule->accounts.count >= IDLE_ACCOUNTS_MAX; i++) {
         struct limit_account *oldest =
             CONTAINER_OF(list_pop(&rule->account_list), struct limit_account, link);
         if (oldest->refs == 1) {
-            account_forget(oldest);
+            account_remove(oldest);
         } else {
             list_add_tail(&rule->account_list, &oldest->link);
         }
@@ -116,6 +128,8 @@ static struct limit_account *account_new(struct loaded_rule *rule, uint64_t clie
 
 /* ---- matching -------------------------------------------------------------------------------- */
 
+/* Adds the client's account under `rule` to the match, creating it if needed, and marks it as most recently used.
+ * `client` is client_hash() for the default rule, and 0 for any other. */
 static void match_add(struct limit_match *match, struct loaded_rule *rule, uint64_t client,
                       unsigned bounds)
 {
@@ -129,7 +143,7 @@ static void match_add(struct limit_match *match, struct loaded_rule *rule, uint6
     match->bounds[match->count++] = bounds;
 }
 
-/* Returns false for a Unix socket. */
+/* Parses the client's IP address. Returns false for a Unix socket. */
 static bool address_of(const struct http_origin *origin, struct address_range *out)
 {
     struct slice address;
@@ -137,6 +151,7 @@ static bool address_of(const struct http_origin *origin, struct address_range *o
     return address_range_parse(address, out);
 }
 
+/* Returns the key of the client's account under the default rule: a hash of its name, else of its address. */
 static uint64_t client_hash(const struct limit_state *state, const struct caller *caller)
 {
     struct slice name = caller_name(caller);
@@ -167,6 +182,7 @@ void accounts__match(struct limit_state *state, const struct caller *caller,
     if (user != NULL && slice_eq(user->rule.subject, name)) {
         match_add(out, user, 0, user->rule.bounds);
     }
+    /* Add the address ranges, narrowest first, and keep one place free for the default rule. */
     if (ranges->count > 0 && address_of(caller->origin, &address)) {
         for (size_t i = 0; i < ranges->count && out->count < MATCH_MAX - 1; i++) {
             if (address_range_has(&ranges->items[i]->rule.range, &address)) {
@@ -177,13 +193,14 @@ void accounts__match(struct limit_state *state, const struct caller *caller,
     if (state->of[RULE_DEFAULT].count == 0 || accounts__is_root(state, caller->user)) {
         return;
     }
-    struct loaded_rule *fallback = state->of[RULE_DEFAULT].items[0];
-    unsigned bounds = fallback->rule.bounds;
+    /* The default rule keeps only the bounds that no enforced rule in the match sets. */
+    struct loaded_rule *default_rule = state->of[RULE_DEFAULT].items[0];
+    unsigned bounds = default_rule->rule.bounds;
     for (size_t i = 0; i < out->count; i++) {
         bounds &= out->accounts[i]->rule->rule.is_report_only ? ~0U : ~out->bounds[i];
     }
     if (bounds != 0) {
-        match_add(out, fallback, client_hash(state, caller), bounds);
+        match_add(out, default_rule, client_hash(state, caller), bounds);
     }
 }
 
@@ -245,7 +262,8 @@ void accounts__count_connection(const struct limit_match *match, struct http_ori
 
 /* ---- rates ----------------------------------------------------------------------------------- */
 
-static double fill(struct bucket *bucket, double rate, mono_ns now)
+/* Adds the tokens earned since the last refill, up to one second's worth. Returns the balance. */
+static double bucket_refill(struct bucket *bucket, double rate, mono_ns now)
 {
     bucket->tokens += rate * (double)(now - bucket->filled_at) / (double)NS_PER_SEC;
     bucket->tokens = MIN(bucket->tokens, rate);
@@ -256,8 +274,8 @@ static double fill(struct bucket *bucket, double rate, mono_ns now)
 double accounts__balance(struct limit_account *account, enum rule_bound bound)
 {
     ASSERT(bound < ARRAY_LEN(account->buckets));
-    return fill(&account->buckets[bound], (double)account->rule->rule.max[bound],
-                loop_now(account->rule->state->loop));
+    return bucket_refill(&account->buckets[bound], (double)account->rule->rule.max[bound],
+                         loop_now(account->rule->state->loop));
 }
 
 static void charge(struct limit_account *account, unsigned bounds, enum rule_bound bound,
@@ -279,13 +297,13 @@ void accounts__charge_read(const struct limit_match *match, double bytes)
 
 static double login_balance(struct limit_account *account)
 {
-    return fill(&account->logins, login_rate(&account->rule->rule),
-                loop_now(account->rule->state->loop));
+    return bucket_refill(&account->logins, login_rate(&account->rule->rule),
+                         loop_now(account->rule->state->loop));
 }
 
 /* Returns the time from which the bound allows the request: 0 for now, and UINT64_MAX for never. */
-static mono_ns due_of(struct limit_account *account, enum rule_bound bound,
-                      const struct caller *caller, const struct demand *demand)
+static mono_ns allowed_from(struct limit_account *account, enum rule_bound bound,
+                            const struct caller *caller, const struct demand *demand)
 {
     const struct rule *rule = &account->rule->rule;
     if (bound == RULE_WATCHERS) {
@@ -299,6 +317,7 @@ static mono_ns due_of(struct limit_account *account, enum rule_bound bound,
     if (rate == 0) {
         return UINT64_MAX;
     }
+    /* The time until the bucket holds one token again. */
     double seconds =
         (1 - (is_login ? login_balance(account) : accounts__balance(account, bound))) / rate;
     seconds = MIN(seconds, WAIT_SECONDS_MAX);
@@ -307,12 +326,14 @@ static mono_ns due_of(struct limit_account *account, enum rule_bound bound,
                : loop_now(account->rule->state->loop) + (uint64_t)(seconds * (double)NS_PER_SEC);
 }
 
+/* Returns the longest delay that any of the account's `bounds` imposes. */
 static struct limit_delay delay_of(struct limit_account *account, unsigned bounds,
                                    const struct caller *caller, const struct demand *demand)
 {
     struct limit_delay delay = {0};
     for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
-        mono_ns due = (bounds & RULE_BIT(bound)) == 0 ? 0 : due_of(account, bound, caller, demand);
+        mono_ns due =
+            (bounds & RULE_BIT(bound)) == 0 ? 0 : allowed_from(account, bound, caller, demand);
         if (due > delay.due) {
             delay = (struct limit_delay){.due = due, .rule = account->rule, .bound = bound};
         }
@@ -320,6 +341,7 @@ static struct limit_delay delay_of(struct limit_account *account, unsigned bound
     return delay;
 }
 
+/* Returns the delay that the earlier plan `paid` had for the same account and bounds, or NULL. */
 static const struct limit_delay *find_paid(const struct limit_plan *paid,
                                            const struct limit_account *account, unsigned bounds)
 {
@@ -341,26 +363,29 @@ void accounts__plan(struct limit_state *state, const struct caller *caller,
     for (size_t i = 0; i < match->count; i++) {
         struct limit_account *account = match->accounts[i];
         const struct rule *rule = &account->rule->rule;
+        /* A login passes here twice. Address rules apply only before the password check (CLAIMED), and the other
+         * rules only after it (VERIFIED). */
         bool is_skipped =
             demand->login == (rule->scope == RULE_ADDRESS ? LOGIN_VERIFIED : LOGIN_CLAIMED);
         match->bounds[i] &= is_skipped ? 0 : demand->bounds;
-        const struct limit_delay *kept = find_paid(paid, account, match->bounds[i]);
+        const struct limit_delay *paid_delay = find_paid(paid, account, match->bounds[i]);
         struct limit_delay delay =
-            kept != NULL ? *kept : delay_of(account, match->bounds[i], caller, demand);
+            paid_delay != NULL ? *paid_delay : delay_of(account, match->bounds[i], caller, demand);
+        /* An exceeded report-only rule is counted in the metrics, but neither delays nor is charged. */
         if (delay.rule != NULL && rule->is_report_only) {
             if (!demand->skips_reports) {
-                rules__count_excess(delay.rule, delay.bound, caller);
+                rules__count_exceeded(delay.rule, delay.bound, caller);
             }
             match->bounds[i] = 0;
             delay = (struct limit_delay){0};
         }
-        out->is_paid[i] = kept != NULL;
+        out->is_paid[i] = paid_delay != NULL;
         out->delays[i] = delay;
         out->slowest = delay.due > out->slowest.due ? delay : out->slowest;
     }
 }
 
-/* `sign` is -1 for a refund. */
+/* Takes the demand's cost from the account's buckets. `sign` is 1 for a charge, and -1 for a refund. */
 static void charge_demand(struct limit_account *account, unsigned bounds,
                           const struct demand *demand, double sign)
 {

@@ -1,5 +1,15 @@
-/* The admission of a request, in this order: protection of the keys that store rules, rate and count limits, pacing,
- * and quotas and shares. A delayed request resumes at the step after the one that delayed it. */
+/* Admits, delays or rejects a client's request before the server sees it. A `struct limit_ticket` carries the
+ * request through these steps:
+ *
+ *   1. limits_submit() rejects a forbidden change of the keys that store the rules (shape.c).
+ *   2. ticket_begin() charges the rate and count limits, which may delay the request (waits.c).
+ *   3. ticket_pace() waits until the tenants' writes in flight leave room for it (pacing.c).
+ *   4. ticket_check_quotas_and_submit() checks the quotas (quotas.c, shares.c), and submits the request to the server.
+ *   5. ticket_done() corrects the charge for bytes read, and releases what steps 3 and 4 reserved.
+ *
+ * After a delay in step 2 or 3, ticket_resume() repeats the checks that may be outdated, and the next step follows.
+ *
+ * A login is admitted twice: by limits_submit_login() before its password check, and by limits_submit() after it. */
 #include "api/limits/limits_priv.h"
 
 #include "codec/proto/pb.h"
@@ -13,17 +23,17 @@
 /* A larger request for a watcher counts against the memory of delayed requests. */
 #define SMALL_WATCH_BYTES 1024
 
-/* A request's delay, and what it has to settle when it completes. It lives in the request's arena. */
+/* The admission state of one request. It lives in the request's arena. */
 struct limit_ticket {
     struct limit_state *state;
     struct server_request *request;
     struct caller caller;
-    struct limit_waiter waiter;
-    struct paced_write paced;
-    request_done_fn *done;      /* the request's original callback */
+    struct limit_waiter waiter; /* for a delay in step 2 */
+    struct paced_write paced;   /* for a delay in step 3 */
+    request_done_fn *done;      /* the caller's callback, which ticket_done() wraps */
     struct limit_match readers; /* the accounts charged for bytes read; retained */
     uint64_t read_bytes;        /* charged in advance */
-    struct quota_write *write;  /* may be NULL */
+    struct quota_write *write;  /* the reservations of step 4; may be NULL */
 };
 
 void limits_init(struct limits *limits, struct env *env, struct loop *loop, struct server *server,
@@ -67,14 +77,16 @@ void limits_fini(struct limits *limits)
     *limits = (struct limits){0};
 }
 
-static bool is_enforcing(struct limits *limits)
+/* Reloads the rules if they have changed. Returns true if requests must go through admission. */
+static bool refresh_if_active(struct limits *limits)
 {
     return limits->is_active && rules__refresh(limits->state);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void settle(struct limit_ticket *ticket, uint64_t read_bytes)
+/* Charges or refunds the difference between the bytes actually read and the estimate. */
+static void correct_read_charge(struct limit_ticket *ticket, uint64_t read_bytes)
 {
     accounts__charge_read(&ticket->readers, (double)read_bytes - (double)ticket->read_bytes);
     accounts__release(&ticket->readers);
@@ -87,7 +99,7 @@ static void ticket_done(struct server_request *request)
     uint64_t len = request->source.fill != NULL ? request->source.len : request->reply.len;
     /* The response of the v2 store is a structure; v2_keys.c charges its text. */
     bool is_v2 = request->kind == REQUEST_V2 || request->kind == REQUEST_V2_READ;
-    settle(ticket, has_succeeded && !is_v2 ? len : 0);
+    correct_read_charge(ticket, has_succeeded && !is_v2 ? len : 0);
     if (ticket->write != NULL) {
         quotas__complete(ticket->state, ticket->write, &ticket->paced.slot, request);
     } else if (ticket->paced.slot.bytes > 0) {
@@ -98,7 +110,7 @@ static void ticket_done(struct server_request *request)
     request->done(request);
 }
 
-static bool limits_reads(const struct limit_match *match)
+static bool has_read_limit(const struct limit_match *match)
 {
     unsigned bounds = 0;
     for (size_t i = 0; i < match->count; i++) {
@@ -107,8 +119,8 @@ static bool limits_reads(const struct limit_match *match)
     return (bounds & RULE_BIT(RULE_READ_BYTES)) != 0;
 }
 
-/* The expected size of a response is charged immediately. Otherwise any number of concurrent lists would
- * be admitted before the first is charged. */
+/* Returns what the request costs, or nothing if no limit applies to it. The cost includes the expected size of the
+ * response. Otherwise any number of concurrent lists would be admitted before the first is charged. */
 static struct demand request_demand(struct limit_state *state, const struct caller *caller,
                                     const struct server_request *request)
 {
@@ -121,14 +133,15 @@ static struct demand request_demand(struct limit_state *state, const struct call
     if (caller->is_counted) {
         demand.bounds &= ~RULE_BIT(RULE_REQUESTS);
     }
-    if ((demand.bounds & RULE_BIT(RULE_READ_BYTES)) != 0 && limits_reads(&match)) {
+    if ((demand.bounds & RULE_BIT(RULE_READ_BYTES)) != 0 && has_read_limit(&match)) {
         demand.read_bytes = shape__estimate_read(state->machine, request);
     }
     demand.delay_max_ns = REQUEST_DELAY_MAX_NS;
     return demand;
 }
 
-/* Root may have come to lift a limit, so no rule applies to its login. */
+/* Returns what a login costs, before or after its password is verified. Root may have come to lift a limit, so no
+ * rule applies to its login. */
 static struct demand login_demand(const struct limit_state *state, struct slice user,
                                   bool is_verified)
 {
@@ -143,7 +156,7 @@ static void ticket_reject(struct limit_ticket *ticket, const struct errbuf *why)
     server_reject(ticket->state->server, ticket->request, STATUS_LIMIT_EXCEEDED);
 }
 
-static void ticket_judge(struct limit_ticket *ticket)
+static void ticket_check_quotas_and_submit(struct limit_ticket *ticket)
 {
     struct errbuf why;
     if (quotas__admit(ticket->state, &ticket->caller, ticket->request, &ticket->write, &why)) {
@@ -153,18 +166,19 @@ static void ticket_judge(struct limit_ticket *ticket)
     }
 }
 
-static void ticket_submit(struct limit_ticket *ticket)
+static void ticket_pace(struct limit_ticket *ticket)
 {
     if (pacing__enter(ticket->state, &ticket->caller, &ticket->paced)) {
-        ticket_judge(ticket);
+        ticket_check_quotas_and_submit(ticket);
     } else {
         quotas__retry_barrier(ticket->state); /* Abandoned writes may fill the window. */
     }
 }
 
-/* The server rejects an identity from before any change of users or roles. Advancing its revision would not do,
- * because the change may have invalidated the token. */
-static enum status ticket_identify(struct limit_ticket *ticket)
+/* Authenticates the caller again if users or roles changed during the delay, because the server rejects an identity
+ * with an old auth revision. Merely updating that revision would be unsafe: the change may have invalidated the
+ * token. */
+static enum status ticket_reauthenticate(struct limit_ticket *ticket)
 {
     struct identity who = ticket->request->who;
     if (ticket->caller.identify == NULL || who.user.len == 0 ||
@@ -178,12 +192,12 @@ static enum status ticket_identify(struct limit_ticket *ticket)
     return status;
 }
 
-/* The rules and the member's state may have changed during a delay. The server's timeouts begin only now.
- * Returns false if the request has been rejected. */
+/* Checks a request again after a delay, because credentials, rules and the member's state may have changed. Restarts
+ * the clock of the server's timeouts. Returns false if the request has been rejected. */
 static bool ticket_resume(struct limit_ticket *ticket, const struct errbuf *rejection)
 {
     struct limit_state *state = ticket->state;
-    enum status status = ticket_identify(ticket);
+    enum status status = ticket_reauthenticate(ticket);
     status = status == STATUS_OK ? shape__guard_rules(state, ticket->request) : status;
     ticket->request->started = loop_now(state->loop);
     if (rejection != NULL) {
@@ -194,6 +208,7 @@ static bool ticket_resume(struct limit_ticket *ticket, const struct errbuf *reje
         server_reject(state->server, ticket->request, status);
         return false;
     }
+    /* The server rejects the request here if the member has stopped serving clients. */
     return !server_turns_away(state->server, ticket->request);
 }
 
@@ -201,7 +216,7 @@ static void ticket_on_due(struct limit_waiter *waiter, const struct errbuf *reje
 {
     struct limit_ticket *ticket = CONTAINER_OF(waiter, struct limit_ticket, waiter);
     if (ticket_resume(ticket, rejection)) {
-        ticket_submit(ticket);
+        ticket_pace(ticket);
     }
 }
 
@@ -212,7 +227,7 @@ static void ticket_on_paced(struct paced_write *paced, bool has_slot)
         server_reject(ticket->state->server, ticket->request,
                       ticket->state->is_stopping ? STATUS_NOT_SERVING : STATUS_TOO_MANY_REQUESTS);
     } else if (ticket_resume(ticket, NULL)) {
-        ticket_judge(ticket);
+        ticket_check_quotas_and_submit(ticket);
     }
 }
 
@@ -231,11 +246,12 @@ static void ticket_begin(struct limit_state *state, const struct caller *caller,
     request->ticket = ticket;
     request->done = ticket_done;
     demand.held_bytes = CALL_BYTES + 2 * request->encoded.len; /* as bytes, and decoded */
+    /* An exempt request skips step 2, unless it must stay behind the delayed writes of its connection. */
     enum limit_verdict verdict = demand.bounds == 0 && !demand.is_ordered
                                      ? LIMIT_ADMITTED
-                                     : waits__judge(state, caller, &demand, &ticket->waiter, &why);
+                                     : waits__admit(state, caller, &demand, &ticket->waiter, &why);
     if (verdict == LIMIT_ADMITTED) {
-        ticket_submit(ticket);
+        ticket_pace(ticket);
     } else if (verdict == LIMIT_REJECTED) {
         ticket_reject(ticket, &why);
     }
@@ -248,7 +264,7 @@ void limits_submit(struct limits *limits, const struct caller *caller,
     enum status status = shape__guard_rules(state, request);
     if (status != STATUS_OK) {
         server_reject(state->server, request, status);
-    } else if (!is_enforcing(limits)) {
+    } else if (!refresh_if_active(limits)) {
         server_submit(state->server, request);
     } else if (request->kind == REQUEST_AUTHENTICATE) {
         const Etcdserverpb__InternalAuthenticateRequest *login = request->message;
@@ -264,16 +280,17 @@ void limits_submit_login(struct limits *limits, const struct caller *caller,
                          struct server_request *request)
 {
     struct limit_state *state = limits->state;
-    if (!is_enforcing(limits)) {
+    if (!refresh_if_active(limits)) {
         server_submit(state->server, request);
         return;
     }
-    /* Invented names must not fill the default's accounts. */
+    /* Charge the login without a user name: the name is not verified yet, and invented names must not create
+     * accounts under the default rule. */
     const struct caller anonymous = {.origin = caller->origin, .deadline = caller->deadline};
     struct demand verified = login_demand(state, caller->user, true);
     struct errbuf why;
     verified.skips_reports = true;
-    /* A login that would be rejected after its password check is not worth the hash. */
+    /* Reject now if the user's own limits would reject the login later, to save the password hash. */
     if (server_has_user(state->server, caller->user) &&
         waits__rejects(state, caller, &verified, &why)) {
         request->text = arena_printf(request->arena, "%s", why.text);
@@ -300,23 +317,24 @@ bool limits_cancel(struct server_request *request, enum status why)
 
 /* ---- work that is not a server request ------------------------------------------------------- */
 
-/* The delay has no bound, because clientv3 never resumes a rejected watch or download. */
+/* Charges the demand to the caller's rate limits. Only the caller's deadline bounds the delay, because clientv3
+ * never resumes a rejected watch or download. */
 static enum limit_verdict await_rates(struct limits *limits, const struct caller *caller,
                                       struct demand demand, struct limit_waiter *waiter,
                                       struct errbuf *why)
 {
     demand.requests = 1;
     demand.delay_max_ns = UINT64_MAX;
-    return is_enforcing(limits) ? waits__judge(limits->state, caller, &demand, waiter, why)
-                                : LIMIT_ADMITTED;
+    return refresh_if_active(limits) ? waits__admit(limits->state, caller, &demand, waiter, why)
+                                     : LIMIT_ADMITTED;
 }
 
 enum limit_verdict limits_await_watcher(struct limits *limits, const struct caller *caller,
                                         size_t request_len, struct limit_waiter *waiter,
                                         struct errbuf *why)
 {
-    /* A stream has at most one delayed request. A small one adds little to what the stream takes anyway, so a
-     * full queue does not cost a client its ordinary watches. */
+    /* Count only a large request against the memory for delayed requests, so that a full queue rejects no ordinary
+     * watch. Small ones stay bounded, because a stream has at most one delayed request. */
     const struct demand demand = {
         .bounds = RULE_BIT(RULE_REQUESTS),
         .held_bytes = request_len > SMALL_WATCH_BYTES ? CALL_BYTES + 2 * request_len : 0,
@@ -344,7 +362,7 @@ uint64_t limits_read_rate(struct limits *limits, const struct caller *caller)
 {
     struct limit_match match = {0};
     uint64_t rate = UINT64_MAX;
-    if (is_enforcing(limits)) {
+    if (refresh_if_active(limits)) {
         accounts__match(limits->state, caller, &match);
     }
     for (size_t i = 0; i < match.count; i++) {
@@ -360,7 +378,7 @@ uint64_t limits_read_rate(struct limits *limits, const struct caller *caller)
 void limits_charge_read(struct limits *limits, const struct caller *caller, uint64_t bytes)
 {
     struct limit_match match;
-    if (is_enforcing(limits)) {
+    if (refresh_if_active(limits)) {
         accounts__match(limits->state, caller, &match);
         accounts__charge_read(&match, (double)bytes);
     }

@@ -67,8 +67,8 @@ void limits_charge_read(struct limits *limits, const struct caller *caller, uint
 
 enum limit_verdict { LIMIT_ADMITTED, LIMIT_DELAYED, LIMIT_REJECTED };
 
-/* Embed it, zeroed, and set `done`. After LIMIT_DELAYED, the caller's fields are borrowed until done() comes from
- * the event loop. Its `rejection` is NULL unless a rule has changed meanwhile. */
+/* The handle of a delay. Embed it, zeroed, and set `done`. After LIMIT_DELAYED, the caller's fields are borrowed
+ * until done() comes from the event loop. Its `rejection` is NULL unless a rule has changed meanwhile. */
 struct limit_waiter {
     void (*done)(struct limit_waiter *waiter, const struct errbuf *rejection);
     struct limit_wait *wait;    /* NULL unless it is delayed */
@@ -80,10 +80,11 @@ struct limit_waiter {
 enum limit_verdict limits_await_watcher(struct limits *limits, const struct caller *caller,
                                         size_t request_len, struct limit_waiter *waiter,
                                         struct errbuf *why);
-/* A read is one request, and also waits for a debt of bytes. */
+/* Admits a new read, such as a snapshot download. It counts as one request, and waits while the client has read too
+ * much. */
 enum limit_verdict limits_await_read(struct limits *limits, const struct caller *caller,
                                      struct limit_waiter *waiter, struct errbuf *why);
-/* The bytes are the next part of an admitted read. */
+/* Charges `bytes` as the next part of an admitted read. */
 enum limit_verdict limits_await_bytes(struct limits *limits, const struct caller *caller,
                                       uint64_t bytes, struct limit_waiter *waiter,
                                       struct errbuf *why);
@@ -96,6 +97,7 @@ void limit_waiter_cancel(struct limit_waiter *waiter);
  * it. Of more nested ranges than fit, the widest do not apply. */
 #define MATCH_MAX 8
 
+/* The accounts that apply to one client. An account is the usage under one rule (accounts.c). */
 struct limit_match {
     size_t count;
     struct limit_account *accounts[MATCH_MAX];
@@ -113,17 +115,17 @@ struct limit_stream {
     struct caller caller;
     struct limit_match match; /* holds references */
     uint64_t watchers;
-    struct list wait_link; /* in the queue of `waits_for`, or in none */
-    struct limit_account *waits_for;
-    bool has_pass;       /* It may send once despite a debt. */
-    limit_wake_fn *wake; /* may be NULL */
+    struct list wait_link;                  /* in the queue of `blocking_account`, or in none */
+    struct limit_account *blocking_account; /* the account whose debt blocks the stream */
+    bool may_send_once;                     /* It may send once despite a debt of bytes read. */
+    limit_wake_fn *wake;                    /* may be NULL */
 };
 
 /* Returns true if the counts allow a new watcher that the rates have admitted, and begins the stream if necessary.
  * The caller's fields are borrowed until the next call or limit_stream_end(). */
 bool limit_stream_admit(struct limit_stream *stream, struct limits *limits,
                         const struct caller *caller, limit_wake_fn *wake, struct errbuf *why);
-/* Call them when an admitted watcher has been created, and when it has ended. */
+/* Count an admitted watcher when it is created, and uncount it when it ends. */
 void limit_stream_add_watcher(struct limit_stream *stream);
 void limit_stream_remove_watcher(struct limit_stream *stream);
 /* Removes the remaining watchers. Safe to repeat. */

@@ -12,7 +12,7 @@
 /* Longer waits are clamped, only so that the conversion to nanoseconds is defined. */
 #define WAIT_SECONDS_MAX 1e9
 
-/* Signed, because a write can shrink. */
+/* A change of a prefix's usage. It is signed, because a write can shrink the prefix. */
 struct growth {
     int64_t bytes;
     int64_t keys;
@@ -32,25 +32,26 @@ struct share {
     struct metric *used;   /* may be NULL */
 };
 
+/* The division of the database among all tenants (shares.c). */
 struct shares {
     uint64_t capacity; /* --quota-backend-bytes */
     size_t tenant_count;
-    bool is_overcommitted;  /* The quotas sum to more than the promise to tenants allows. */
+    bool is_overcommitted;  /* The quotas sum to more than PROMISED_SUM (shares.c). */
     bool has_small_reserve; /* They sum to so much that not all unused shares are kept free. */
     uint64_t memory; /* what the key index may take in all; UINT64_MAX without a memory limit */
     uint64_t memory_in_flight;
     uint64_t in_flight;
     const struct mvcc *measured_store; /* NULL: the footprints are not known */
-    uint64_t measured_turnover;
-    int64_t compaction; /* the revision of the last compaction, or -1 */
+    uint64_t measured_turnover;        /* mvcc_footprint_turnover() at the last measurement */
+    int64_t compaction;                /* the revision of the last compaction, or -1 */
     /* The backend's commit count at which that compaction's pages are free; UINT64_MAX while rows are being removed. */
     uint64_t freed_at_commit;
 };
 
 struct pacing {
     uint64_t common_bytes; /* bytes in use of the common window */
-    struct list turns;     /* struct pace_lane: the connections with waiting writes */
-    uint64_t turn_count;
+    struct list turns;     /* struct pace_lane: the lanes with waiting writes */
+    uint64_t turn_count;   /* the number of slots ever taken from the common window */
     struct map lanes;
     struct task step;
 };
@@ -72,7 +73,7 @@ struct quota {
     struct share share;
     /* The remaining fields are scratch space for the request that is being judged. */
     struct loaded_rule *next_touched;
-    struct growth gross;
+    struct growth gross; /* what the request's puts add, without subtracting its deletes */
     bool is_touched;
 };
 
@@ -108,12 +109,12 @@ struct limit_state {
     struct machine *machine;
     uint64_t seed; /* of hashes of names from outside; 0 until the first rule */
 
-    bool is_stale;
+    bool is_stale; /* The stored rules have changed, and `all` is not reloaded yet. */
     struct task reload;
     struct rule_list all; /* in key order; holds references */
     /* The valid rules of each scope: in key order, but address ranges from the narrowest. */
     struct rule_list of[RULE_SCOPE_COUNT];
-    uint64_t surplus; /* keys beyond RULES_MAX */
+    uint64_t keys_over_max; /* keys beyond RULES_MAX */
 
     struct metrics *metrics;
     struct metrics *series; /* the group of the rules in `all` */
@@ -151,7 +152,7 @@ struct limit_state {
     struct list covered;   /* abandoned before the barrier was submitted */
     struct server_request barrier;
     struct arena barrier_arena;
-    bool is_barrier_out;
+    bool is_barrier_in_flight;
 };
 
 /* ---- rules.c --------------------------------------------------------------------------------- */
@@ -161,17 +162,17 @@ void rules__fini(struct limit_state *state);
 /* Reloads the rules if they have changed. Returns limits.is_active. */
 bool rules__refresh(struct limit_state *state);
 /* Updates limits.is_active. */
-void rules__note_activity(struct limit_state *state);
+void rules__update_is_active(struct limit_state *state);
 struct loaded_rule *rules__ref(struct loaded_rule *rule);
 void rules__unref(struct loaded_rule **rule);
 /* Returns the last rule whose subject is not above `subject`, or NULL. The list is in key order. */
 struct loaded_rule *rules__floor(const struct rule_list *list, struct slice subject);
-/* Counts an excess, and logs it at most once a minute per rule. */
-void rules__count_excess(struct loaded_rule *rule, enum rule_bound bound,
-                         const struct caller *caller);
+/* Counts that a client exceeded the bound, and logs it at most once a minute per rule. */
+void rules__count_exceeded(struct loaded_rule *rule, enum rule_bound bound,
+                           const struct caller *caller);
 void rules__count_delay(struct loaded_rule *rule, enum rule_bound bound,
                         const struct caller *caller);
-/* Counts an excess, and writes the client's message. */
+/* Like rules__count_exceeded(), and writes the client's error message. */
 void rules__reject(struct loaded_rule *rule, enum rule_bound bound, const struct caller *caller,
                    struct errbuf *why);
 
@@ -237,7 +238,7 @@ struct limit_account {
     uint64_t connection_count;
     uint64_t waiting_bytes; /* of delayed requests */
     struct list waiters;    /* struct limit_stream, the longest waiting first */
-    struct timer wake;
+    struct timer wake;      /* wakes `waiters` (streams.c) */
 };
 
 /* The time from which a bound allows a request. All zero is no delay. */
@@ -288,7 +289,7 @@ void waits__rules_changed(struct limit_state *state);
 bool waits__rejects(struct limit_state *state, const struct caller *caller,
                     const struct demand *demand, struct errbuf *why);
 /* Charges the demand unless it is rejected. */
-enum limit_verdict waits__judge(struct limit_state *state, const struct caller *caller,
+enum limit_verdict waits__admit(struct limit_state *state, const struct caller *caller,
                                 const struct demand *demand, struct limit_waiter *waiter,
                                 struct errbuf *why);
 
@@ -326,7 +327,7 @@ void shares__release(struct share_write *write);
 
 /* ---- pacing.c -------------------------------------------------------------------------------- */
 
-/* What a write holds of a window until its outcome is known. All zero is nothing. */
+/* The bytes that a write holds of a window (pacing.c) until its outcome is known. All zero is nothing. */
 struct pace_slot {
     uint64_t bytes;
     struct loaded_rule *tenant; /* holds a reference; NULL: the window is the common one */

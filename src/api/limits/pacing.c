@@ -1,9 +1,14 @@
-/* Bounds the bytes that the tenants' puts have in flight at this member, so that all members together overshoot the
- * marks of shares.c by at most a sixteenth of the database's quota. With 2 GiB and three members, a window is 32 MiB.
+/* Delays puts so that tenants have a bounded number of bytes in flight at this member. A tenant is a key prefix with
+ * an enforced byte quota (shares.c). A member cannot see the writes in flight at other members; with this bound they
+ * overshoot the thresholds of shares.c by at most a sixteenth of --quota-backend-bytes.
  *
- * A member has two windows. One is divided equally among the tenants, so that a quiet tenant never waits for a busy
- * one. The other is common, and always takes one write of any size. A write that fits neither waits, before it is
- * judged. Later writes of its connection wait behind it, and the tenants take turns.
+ * A "window" is a budget of bytes in flight (32 MiB with 2 GiB and three members), and a "slot" is the part of a
+ * window that one write holds until its outcome is known. A member has two windows:
+ *   - One is divided equally among the tenants, so that a quiet tenant never waits for a busy one.
+ *   - The common window takes the writes that do not fit there. When empty, it takes one write of any size.
+ *
+ * A write that fits neither waits, before its quotas are checked, in a "lane": the FIFO queue of its user and
+ * connection. Later writes of that user and connection queue behind it. The tenants take turns at the common window.
  *
  * The limits on requests in flight bound the memory of waiting writes (docs/reference/limits.md). */
 #include "api/limits/limits_priv.h"
@@ -12,9 +17,10 @@
 #include "base/digest.h"
 #include "codec/proto/pb.h"
 
+/* A window is --quota-backend-bytes divided by this, and by the number of other members. */
 #define WINDOWS_DIVISOR 32
-/* The maximum wait, about the server's own timeout for a write. After it, a put is rejected, and any other write
- * proceeds. */
+/* The maximum wait, about the server's own timeout for a write. After it, a write that still gets no slot is
+ * rejected, and a write that needs none proceeds. */
 #define WAIT_NS (7 * NS_PER_SEC)
 /* One event-loop iteration releases about this many writes, and visits about this many lanes. */
 #define STEP_WRITES_MAX 256
@@ -43,16 +49,18 @@ uint64_t pacing__window(const struct limit_state *state)
 
 /* ---- slots ----------------------------------------------------------------------------------- */
 
+/* The accumulator of slot_needed(). */
 struct sizing {
     const struct limit_state *state;
     const struct server_request *request;
     struct loaded_rule *tenant; /* of the last put */
     uint64_t bytes;
-    bool is_denied;
+    bool is_denied; /* the user lacks the permission for one of the puts */
 };
 
-/* With ignore_value, a put stores whatever the writes before it have left. */
-static void size_put(void *ctx, const struct key_op *op)
+/* Adds the space of one put under a tenant. With ignore_value, the stored value depends on earlier writes, so the
+ * largest possible value is assumed. */
+static void add_put_size(void *ctx, const struct key_op *op)
 {
     struct sizing *sizing = ctx;
     struct loaded_rule *tenant =
@@ -71,21 +79,23 @@ static void size_put(void *ctx, const struct key_op *op)
         footprint_of_put(put->key.len, put->key.len + value_len + ROW_FIELDS_BYTES));
 }
 
-/* A write that will be denied needs no slot. Otherwise anyone could use up the turns of any tenant. */
-static struct pace_slot size_of(const struct limit_state *state,
-                                const struct server_request *request)
+/* Returns the slot that the request needs; its tenant is NULL if it needs none. A write that will be denied needs
+ * none, or else anyone could use up the turns of any tenant. */
+static struct pace_slot slot_needed(const struct limit_state *state,
+                                    const struct server_request *request)
 {
     struct sizing sizing = {.state = state, .request = request};
-    shape__each_op(request, size_put, &sizing);
+    shape__each_op(request, add_put_size, &sizing);
     if (sizing.is_denied) {
         return (struct pace_slot){0};
     }
     return (struct pace_slot){sizing.bytes, sizing.tenant};
 }
 
-/* Returns false if the write has to wait. */
+/* Takes the wanted slot from the tenant's own part of a window, or else, if allowed, from the common window. Returns
+ * false if the write has to wait. */
 static bool take_slot(struct limit_state *state, struct paced_write *write, struct pace_slot sizing,
-                      bool is_its_turn)
+                      bool may_use_common)
 {
     struct pacing *pacing = &state->pacing;
     if (sizing.tenant == NULL || state->shares.tenant_count == 0) {
@@ -98,7 +108,7 @@ static bool take_slot(struct limit_state *state, struct paced_write *write, stru
         write->slot = (struct pace_slot){sizing.bytes, rules__ref(sizing.tenant)};
         return true;
     }
-    if (!is_its_turn ||
+    if (!may_use_common ||
         (pacing->common_bytes > 0 && pacing->common_bytes + sizing.bytes > window)) {
         return false;
     }
@@ -108,7 +118,8 @@ static bool take_slot(struct limit_state *state, struct paced_write *write, stru
     return true;
 }
 
-static void wake(struct limit_state *state)
+/* Schedules pacing_step() if any write waits. */
+static void schedule_step(struct limit_state *state)
 {
     if (!list_empty(&state->pacing.turns)) {
         loop_task_add(state->loop, LOOP_INPUT, &state->pacing.step);
@@ -124,7 +135,7 @@ void pacing__release(struct limit_state *state, struct pace_slot *slot)
         state->pacing.common_bytes -= slot->bytes;
     }
     slot->bytes = 0;
-    wake(state);
+    schedule_step(state);
 }
 
 /* ---- waiting --------------------------------------------------------------------------------- */
@@ -149,8 +160,8 @@ void pacing__leave(struct paced_write *write)
         list_del(&lane->link);
         mem_free(lane);
     }
-    rules__note_activity(state);
-    wake(state);
+    rules__update_is_active(state);
+    schedule_step(state);
 }
 
 static void pacing_on_timeout(struct timer *timer)
@@ -168,8 +179,9 @@ static struct paced_write *first_write(struct list *lane_link)
                         struct paced_write, link);
 }
 
-/* Returns a write that has taken a slot, or NULL. The common window goes to the tenant that has had it least recently,
- * however many connections the others have. It keeps its turn until its write fits, so that small writes cannot starve a large one. */
+/* Gives a slot to the first write of some lane and returns that write, or NULL if none fits. The common window goes
+ * to the tenant that used it least recently, however many connections the others have. That tenant keeps its turn
+ * until its write fits, so that small writes cannot starve a large one. */
 static struct paced_write *take_next(struct limit_state *state)
 {
     struct paced_write *next = NULL;
@@ -187,12 +199,13 @@ static struct paced_write *take_next(struct limit_state *state)
     return next != NULL && take_slot(state, next, next->wanted, true) ? next : NULL;
 }
 
+/* Resumes the waiting writes that fit now. During shutdown, it also fails those that do not fit. */
 static void pacing_step(struct task *task)
 {
     struct limit_state *state = CONTAINER_OF(task, struct limit_state, pacing.step);
     struct list *turns = &state->pacing.turns;
     (void)rules__refresh(state);
-    /* Each search may visit every lane. */
+    /* Each take_next() may visit every lane, so the count falls from about STEP_WRITES_MAX as the lanes increase. */
     size_t count =
         1 + STEP_LANES_MAX / (state->pacing.lanes.count + STEP_LANES_MAX / STEP_WRITES_MAX);
     for (size_t i = 0; i < count && !list_empty(turns); i++) {
@@ -202,6 +215,7 @@ static void pacing_step(struct task *task)
             return;
         }
         write = has_slot ? write : first_write(turns->next);
+        /* Move the lane to the back, so that lanes are served round robin. */
         list_del(&write->lane->link);
         list_add_tail(turns, &write->lane->link);
         pacing__leave(write);
@@ -213,14 +227,16 @@ bool pacing__enter(struct limit_state *state, const struct caller *caller,
                    struct paced_write *write)
 {
     struct pacing *pacing = &state->pacing;
-    bool is_idle = list_empty(&pacing->turns);
-    if (!request_is_write(write->request->kind) || (is_idle && state->shares.tenant_count == 0)) {
+    bool has_no_waiters = list_empty(&pacing->turns);
+    if (!request_is_write(write->request->kind) ||
+        (has_no_waiters && state->shares.tenant_count == 0)) {
         return true;
     }
     uint64_t hash = hash64(state->seed ^ caller->origin->connection, caller->user);
     struct map_node *node = map_find(&pacing->lanes, hash, lane_is_of, &hash);
-    const struct pace_slot wanted = size_of(state, write->request);
-    if (node == NULL && take_slot(state, write, wanted, is_idle)) {
+    const struct pace_slot wanted = slot_needed(state, write->request);
+    /* Proceed unless the write's lane already has a queue. Use the common window only if nobody waits. */
+    if (node == NULL && take_slot(state, write, wanted, has_no_waiters)) {
         return true;
     }
     if (node == NULL) {
@@ -238,7 +254,7 @@ bool pacing__enter(struct limit_state *state, const struct caller *caller,
     timer_init(&write->timeout, pacing_on_timeout);
     timer_start(state->loop, &write->timeout, loop_now(state->loop) + WAIT_NS);
     if (state->is_stopping) {
-        wake(state);
+        schedule_step(state);
     }
     return false;
 }
@@ -252,7 +268,7 @@ void pacing__init(struct limit_state *state)
 
 void pacing__stop(struct limit_state *state)
 {
-    wake(state);
+    schedule_step(state);
 }
 
 void pacing__fini(struct limit_state *state)

@@ -1,20 +1,26 @@
-/* Judges a write by how much it can grow each prefix that has a quota.
+/* Admits or rejects a write by how much it can grow each key prefix that has a quota.
  *
  * Guarantee: the writes of this member never raise the usage above the larger of the quota and the usage before,
  * whichever of them are applied, in any order, with any outcome of their compares, and concurrently with any
  * deletes.
  *
- * Every put in flight is recorded with its size. The ceiling is the usage, plus what each of those puts would add to
- * the current state. No applied write raises the ceiling, and the usage stays below it. A write is admitted if:
+ * An admitted write holds a "reservation" in each quota that its puts fall under, until its outcome is known. The
+ * "ceiling" of a quota is its usage plus what each reserved put would add to the current state. No applied write
+ * raises the ceiling, and the usage stays below it. A write is admitted if:
  *
  *   1. none of its puts adds anything; or
- *   2. the ceiling is within the quota with what its puts add; or
- *   3. it is a Txn, and 1 or 2 holds for its net growth, on the branch that grows most.
+ *   2. the ceiling plus what its puts add is within the quota; or
+ *   3. it is a Txn, and 1 or 2 holds for its net growth (puts less deletes), on the branch that grows most.
  *
- * For 3 the Txn claims each key or range whose present size it subtracts. That fails if it overlaps another claim or
- * a put in flight. While the claim lasts, a put in it adds its whole size. So no space pays for two writes.
+ * For 3 the Txn takes a "claim" on each key or range whose present size it subtracts, so that no two writes count on
+ * the same freed space. A claim fails if it overlaps another claim or a put in flight. While the claim lasts,
+ * another write's put into that range counts with its whole size.
  *
- * Keys are counted exactly. Bytes miss the metadata that an overwrite lengthens implicitly (put_of()). */
+ * The growth of a put has two measures: its "full" size, as if the key were new, and what it "adds", which is the
+ * full size less the key's present size, and at least 0. Keys are counted exactly. Bytes miss the metadata that an
+ * overwrite lengthens implicitly (sized_put()).
+ *
+ * The entry point is quotas__admit(), at the end of this file. */
 #include "api/limits/limits_priv.h"
 
 #include "codec/proto/pb.h"
@@ -33,50 +39,51 @@
 
 struct put {
     struct slice key;
-    int64_t size;
+    int64_t size; /* of the key-value pair that it stores, as the usage counts it */
 };
 
 struct claim {
     struct list link;
     struct claim *next; /* of the same reservation, the newest first */
     struct key_range keys;
-    unsigned hidden; /* It is above 0 while the other branch of its Txn is estimated. */
+    unsigned
+        hide_count; /* Above 0, it is ignored: the other branch of its Txn is being estimated. */
 };
 
-/* A write's share in the fields of the same names in struct quota. */
+/* What one write holds in one quota. struct quota has the sums of `full` and `pending` over its reservations. */
 struct reservation {
     struct list link;
     struct reservation *next; /* of the same write */
     const struct quota_write *write;
     struct loaded_rule *rule; /* holds a reference */
-    struct growth full;
-    struct growth pending;
+    struct growth full;       /* the full sizes of the write's puts under this quota */
+    struct growth pending;    /* what those puts add, as last measured */
     struct claim *claims;
 };
 
 /* The puts and reservations of one write. It may outlive its request, so it has copies of the keys. */
 struct quota_write {
-    struct list link;   /* once it is abandoned */
+    struct list link;   /* in limit_state.abandoned or .covered, once it is abandoned */
     struct arena arena; /* holds everything that it points to */
     struct put *puts;   /* those under any quota */
     size_t put_count;
     struct reservation *reservations;
     struct share_write share;
-    struct pace_slot slot; /* once it is abandoned */
+    struct pace_slot slot; /* taken over from the request when it is abandoned */
 };
 
 /* The state of quotas__admit() for one request. */
-struct judge {
+struct quota_check {
     const struct limit_state *state;
     struct machine *machine;
     const struct server_request *request;
-    struct loaded_rule *touched;
+    struct loaded_rule *touched; /* the quotas of its puts, linked by quota.next_touched */
     /* The write will fail for lack of a permission. It must neither learn a tenant's usage nor reserve its space. */
     bool is_denied;
     size_t put_count;
     struct quota_write *write;
     struct reservation *reservation; /* of the quota that is being judged */
-    uint64_t steps;
+    uint64_t steps;                  /* work done so far; see STEPS_MAX */
 };
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -85,6 +92,7 @@ void quotas__init(struct loaded_rule *rule)
 {
     struct quota *quota = &rule->quota;
     struct buf *end = &quota->range_end;
+    /* Compute the range end of the prefix, as clientv3.GetPrefixRangeEnd does. */
     buf_append_slice(end, rule->rule.subject);
     while (end->len > 0 && end->data[end->len - 1] == 0xff) {
         end->len--;
@@ -107,7 +115,7 @@ void quotas__fini(struct loaded_rule *rule)
 }
 
 /* Returns the nearest of `rule` and its ancestors that covers `key`. */
-static struct loaded_rule *covering(struct loaded_rule *rule, struct slice key)
+static struct loaded_rule *nearest_covering(struct loaded_rule *rule, struct slice key)
 {
     while (rule != NULL && !slice_starts(key, rule->rule.subject)) {
         rule = rule->quota.parent;
@@ -117,19 +125,23 @@ static struct loaded_rule *covering(struct loaded_rule *rule, struct slice key)
 
 struct loaded_rule *quotas__narrowest(const struct limit_state *state, struct slice key)
 {
-    return rule_is_key(key) ? NULL : covering(rules__floor(&state->of[RULE_QUOTA], key), key);
+    return rule_is_key(key) ? NULL
+                            : nearest_covering(rules__floor(&state->of[RULE_QUOTA], key), key);
 }
 
-/* In key order, every prefix of a key is an ancestor of the last quota that is not above that key. */
+/* Sets each quota's parent, searching from the previous quota. In key order, every prefix of a key is an ancestor of
+ * the last quota that is not above that key. */
 void quotas__link(const struct rule_list *quotas)
 {
     for (size_t i = 0; i < quotas->count; i++) {
         struct loaded_rule *rule = quotas->items[i];
-        rule->quota.parent = i == 0 ? NULL : covering(quotas->items[i - 1], rule->rule.subject);
+        rule->quota.parent =
+            i == 0 ? NULL : nearest_covering(quotas->items[i - 1], rule->rule.subject);
     }
 }
 
-/* The keys of the rules count against no quota, so that a full one can be changed. */
+/* Returns the keys and bytes under the prefix. The keys of the rules count against no quota, so that a full one can
+ * be changed. */
 struct key_count quotas__usage(const struct loaded_rule *rule)
 {
     const struct mvcc *store = rule->state->machine->mvcc;
@@ -153,7 +165,7 @@ static struct growth growth_sum(struct growth a, struct growth b)
     return (struct growth){.bytes = a.bytes + b.bytes, .keys = a.keys + b.keys};
 }
 
-static struct growth growth_less(struct growth a, struct growth b)
+static struct growth growth_sub(struct growth a, struct growth b)
 {
     return (struct growth){.bytes = a.bytes - b.bytes, .keys = a.keys - b.keys};
 }
@@ -183,9 +195,10 @@ static struct growth present_size(const struct machine *machine, struct slice ke
     return (struct growth){.bytes = (int64_t)keyindex_wire_len(old.row_len), .keys = 1};
 }
 
-/* An existing key is sized with its old revisions and version. Otherwise a value of the same length would count as
- * growth whenever one of them needs another byte. */
-static struct put put_of(const struct machine *machine, const Etcdserverpb__PutRequest *put)
+/* Returns the key of a put, and the size that it will have in the store. An existing key is sized with its old
+ * revisions and version. Otherwise a value of the same length would count as growth whenever one of them needs
+ * another byte. */
+static struct put sized_put(const struct machine *machine, const Etcdserverpb__PutRequest *put)
 {
     struct kv_row row = {.key = pb_bytes(put->key), .value = pb_bytes(put->value)};
     struct key_version old;
@@ -199,9 +212,11 @@ static struct put put_of(const struct machine *machine, const Etcdserverpb__PutR
     row.mod_revision = old.mod.main;
     row.version = old.version;
     (void)lessor_lease_of(machine->lessor, row.key, &row.lease);
-    int64_t kept = put->ignore_value ? (int64_t)old.row_len - (int64_t)kv_row_size(&row) : 0;
+    /* With ignore_value, the old value stays. Its length is the old row less everything else in it. */
+    int64_t kept_value_len =
+        put->ignore_value ? (int64_t)old.row_len - (int64_t)kv_row_size(&row) : 0;
     row.lease = put->ignore_lease ? row.lease : put->lease;
-    int64_t row_len = (int64_t)kv_row_size(&row) + MAX(kept, 0);
+    int64_t row_len = (int64_t)kv_row_size(&row) + MAX(kept_value_len, 0);
     return (struct put){.key = row.key, .size = (int64_t)keyindex_wire_len((uint32_t)row_len)};
 }
 
@@ -212,7 +227,7 @@ static struct growth full_size(const struct put *put)
 
 static struct growth added_by(const struct machine *machine, const struct put *put)
 {
-    return growth_positive(growth_less(full_size(put), present_size(machine, put->key)));
+    return growth_positive(growth_sub(full_size(put), present_size(machine, put->key)));
 }
 
 /* ---- claims ---------------------------------------------------------------------------------- */
@@ -222,20 +237,23 @@ static bool ranges_overlap(const struct key_range *a, const struct key_range *b)
     return key_range_has(a, b->from) || key_range_has(b, a->from);
 }
 
-static bool take_steps(struct judge *judge, uint64_t steps)
+/* Counts work against STEPS_MAX. Returns false once that is exceeded. */
+static bool take_steps(struct quota_check *check, uint64_t steps)
 {
-    judge->steps += steps;
-    return judge->steps <= STEPS_MAX;
+    check->steps += steps;
+    return check->steps <= STEPS_MAX;
 }
 
-static bool is_claimed(struct judge *judge, const struct quota *quota, const struct key_range *keys)
+/* Returns true if `keys` overlaps a claim, or if too few steps are left to find out. */
+static bool is_claimed(struct quota_check *check, const struct quota *quota,
+                       const struct key_range *keys)
 {
-    if (quota->claim_count > 0 && !take_steps(judge, quota->claim_count)) {
+    if (quota->claim_count > 0 && !take_steps(check, quota->claim_count)) {
         return true;
     }
     LIST_FOR_EACH (&quota->claims, link) {
         const struct claim *other = CONTAINER_OF(link, struct claim, link);
-        if (other->hidden == 0 && ranges_overlap(&other->keys, keys)) {
+        if (other->hide_count == 0 && ranges_overlap(&other->keys, keys)) {
             return true;
         }
     }
@@ -255,28 +273,28 @@ static bool has_put_in_flight(const struct quota *quota, const struct key_range 
     return false;
 }
 
-static struct slice keep(struct quota_write *write, struct slice key)
+static struct slice copy_key(struct quota_write *write, struct slice key)
 {
     return key.len == 0 ? SLICE_EMPTY
                         : slice_of(arena_dup(&write->arena, key.data, key.len), key.len);
 }
 
-/* Returns the present size of `keys` if they could be claimed, else nothing. */
-static struct growth claim(struct judge *judge, const struct key_range *keys)
+/* Claims `keys` for the write and returns their present size. Returns zero if they are empty or cannot be claimed. */
+static struct growth claim(struct quota_check *check, const struct key_range *keys)
 {
     const size_t bytes_per_step = 64;
-    struct reservation *reservation = judge->reservation;
+    struct reservation *reservation = check->reservation;
     struct quota *quota = &reservation->rule->quota;
-    struct key_count count = mvcc_count(judge->machine->mvcc, keys, 0);
+    struct key_count count = mvcc_count(check->machine->mvcc, keys, 0);
     if (count.keys == 0 || quota->claim_count == CLAIMS_MAX ||
-        !take_steps(judge, quota->put_count + (keys->from.len + keys->end.len) / bytes_per_step) ||
-        is_claimed(judge, quota, keys) || has_put_in_flight(quota, keys)) {
+        !take_steps(check, quota->put_count + (keys->from.len + keys->end.len) / bytes_per_step) ||
+        is_claimed(check, quota, keys) || has_put_in_flight(quota, keys)) {
         return (struct growth){0};
     }
-    struct claim *added = ARENA_NEW(&judge->write->arena, struct claim);
+    struct claim *added = ARENA_NEW(&check->write->arena, struct claim);
     added->keys = *keys;
-    added->keys.from = keep(judge->write, keys->from);
-    added->keys.end = keep(judge->write, keys->end);
+    added->keys.from = copy_key(check->write, keys->from);
+    added->keys.end = copy_key(check->write, keys->end);
     added->next = reservation->claims;
     reservation->claims = added;
     list_add_tail(&quota->claims, &added->link);
@@ -286,22 +304,26 @@ static struct growth claim(struct judge *judge, const struct key_range *keys)
 
 /* ---- the net growth of a Txn ----------------------------------------------------------------- */
 
-static struct growth put_growth(struct judge *judge, const Etcdserverpb__PutRequest *request)
+/* Returns the net growth of a put: its full size, less the key's present size if the key can be claimed. */
+static struct growth put_growth(struct quota_check *check, const Etcdserverpb__PutRequest *request)
 {
-    const struct put put = put_of(judge->machine, request);
+    const struct put put = sized_put(check->machine, request);
     const struct key_range keys = key_range_of(put.key, SLICE_EMPTY);
-    return growth_less(full_size(&put), claim(judge, &keys));
+    return growth_sub(full_size(&put), claim(check, &keys));
 }
 
-static struct growth delete_growth(struct judge *judge, const Etcdserverpb__DeleteRangeRequest *del)
+/* Returns the negative growth of a delete: the size of its keys under the prefix, if they can be claimed. */
+static struct growth delete_growth(struct quota_check *check,
+                                   const Etcdserverpb__DeleteRangeRequest *del)
 {
     const struct growth none = {0};
     const struct key_range rules = key_range_of(SLICE(RULE_PREFIX), SLICE(RULE_PREFIX_END));
-    const struct key_range *prefix = &judge->reservation->rule->quota.range;
+    const struct key_range *prefix = &check->reservation->rule->quota.range;
     struct key_range keys = key_range_of(pb_bytes(del->key), pb_bytes(del->range_end));
     if (ranges_overlap(&keys, &rules) || !ranges_overlap(&keys, prefix)) {
         return none;
     }
+    /* Clip the deleted range to the quota's prefix. */
     if (keys.kind != KEY_ONE && slice_cmp(keys.from, prefix->from) < 0) {
         keys.from = prefix->from;
     }
@@ -310,46 +332,48 @@ static struct growth delete_growth(struct judge *judge, const Etcdserverpb__Dele
         keys.kind = KEY_SPAN;
         keys.end = prefix->end;
     }
-    return growth_less(none, claim(judge, &keys));
+    return growth_sub(none, claim(check, &keys));
 }
 
-static struct growth txn_growth(struct judge *judge, const Etcdserverpb__TxnRequest *txn);
+static struct growth txn_growth(struct quota_check *check, const Etcdserverpb__TxnRequest *txn);
 
-static struct growth branch_growth(struct judge *judge, Etcdserverpb__RequestOp *const *ops,
+static struct growth branch_growth(struct quota_check *check, Etcdserverpb__RequestOp *const *ops,
                                    size_t count)
 {
-    struct slice prefix = judge->reservation->rule->rule.subject;
+    struct slice prefix = check->reservation->rule->rule.subject;
     struct growth sum = {0};
-    for (size_t i = 0; i < count && take_steps(judge, 1); i++) {
+    for (size_t i = 0; i < count && take_steps(check, 1); i++) {
         const Etcdserverpb__RequestOp *op = ops[i];
         if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
-            sum = growth_sum(sum, txn_growth(judge, op->request_txn));
+            sum = growth_sum(sum, txn_growth(check, op->request_txn));
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
-            sum = growth_sum(sum, delete_growth(judge, op->request_delete_range));
+            sum = growth_sum(sum, delete_growth(check, op->request_delete_range));
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT &&
                    slice_starts(pb_bytes(op->request_put->key), prefix) &&
                    !rule_is_key(pb_bytes(op->request_put->key))) {
-            sum = growth_sum(sum, put_growth(judge, op->request_put));
+            sum = growth_sum(sum, put_growth(check, op->request_put));
         }
     }
     return sum;
 }
 
-static struct growth txn_growth(struct judge *judge, const Etcdserverpb__TxnRequest *txn)
+/* Returns the net growth of the branch that grows most. */
+static struct growth txn_growth(struct quota_check *check, const Etcdserverpb__TxnRequest *txn)
 {
-    struct reservation *reservation = judge->reservation;
+    struct reservation *reservation = check->reservation;
     const struct claim *earlier = reservation->claims;
-    struct growth success = branch_growth(judge, txn->success, txn->n_success);
+    struct growth success = branch_growth(check, txn->success, txn->n_success);
     if (txn->n_compare == 0) {
         return success;
     }
+    /* Only one branch runs, so both may claim the same keys. Hide the claims of the success branch meanwhile. */
     struct claim *newest = reservation->claims;
     for (struct claim *each = newest; each != earlier; each = each->next) {
-        each->hidden++;
+        each->hide_count++;
     }
-    struct growth failure = branch_growth(judge, txn->failure, txn->n_failure);
+    struct growth failure = branch_growth(check, txn->failure, txn->n_failure);
     for (struct claim *each = newest; each != earlier; each = each->next) {
-        each->hidden--;
+        each->hide_count--;
     }
     return growth_max(success, failure);
 }
@@ -357,7 +381,7 @@ static struct growth txn_growth(struct judge *judge, const Etcdserverpb__TxnRequ
 /* ---- writes in flight ------------------------------------------------------------------------ */
 
 /* Sets the reservation's growths from the current state. */
-static void measure(struct reservation *reservation)
+static void measure_reservation(struct reservation *reservation)
 {
     const struct loaded_rule *rule = reservation->rule;
     const struct quota_write *write = reservation->write;
@@ -372,8 +396,8 @@ static void measure(struct reservation *reservation)
     }
 }
 
-/* Returns the most that the writes in flight add. The usage is compared too, because a large Txn changes it
- * before it changes the revision. */
+/* Returns the most that the writes in flight add. The result is cached until the revision or the usage changes; a
+ * large Txn changes the usage first. */
 static struct growth pending_growth(struct loaded_rule *rule, struct key_count usage)
 {
     struct quota *quota = &rule->quota;
@@ -388,31 +412,33 @@ static struct growth pending_growth(struct loaded_rule *rule, struct key_count u
         quota->pending = (struct growth){0};
         LIST_FOR_EACH (&quota->reservations, link) {
             struct reservation *each = CONTAINER_OF(link, struct reservation, link);
-            measure(each);
+            measure_reservation(each);
             quota->pending = growth_sum(quota->pending, each->pending);
         }
     }
     return quota->pending;
 }
 
-static void hold(struct reservation *reservation)
+/* Adds the reservation to its quota's list and sums. */
+static void add_reservation(struct reservation *reservation)
 {
     struct quota *quota = &reservation->rule->quota;
-    measure(reservation);
+    measure_reservation(reservation);
     list_add_tail(&quota->reservations, &reservation->link);
     quota->put_count += reservation->write->put_count;
     quota->full = growth_sum(quota->full, reservation->full);
     quota->pending = growth_sum(quota->pending, reservation->pending);
 }
 
+/* Releases all reservations, claims and shares of the write, and frees it. */
 static void write_free(struct quota_write *write)
 {
     for (struct reservation *each = write->reservations; each != NULL; each = each->next) {
         struct quota *quota = &each->rule->quota;
         list_del(&each->link);
         quota->put_count -= write->put_count;
-        quota->full = growth_less(quota->full, each->full);
-        quota->pending = growth_less(quota->pending, each->pending);
+        quota->full = growth_sub(quota->full, each->full);
+        quota->pending = growth_sub(quota->pending, each->pending);
         ASSERT(quota->pending.bytes >= 0);
         ASSERT(quota->pending.keys >= 0);
         for (; each->claims != NULL; each->claims = each->claims->next) {
@@ -428,10 +454,11 @@ static void write_free(struct quota_write *write)
 
 /* ---- abandoned writes ------------------------------------------------------------------------ */
 
-/* A write that is canceled or times out after Raft has accepted it may still be applied, without any notification.
- * But this member's proposals keep their order (server/forwarding.h). So once a later proposal, the barrier, has
- * been applied, the write has been applied or is lost. The barrier is a request to list the alarms, which upstream
- * etcd also sends through the Raft log. */
+/* A write is "abandoned" if it is canceled or times out after Raft has accepted it. It may still be applied, without
+ * any notification, so it keeps its reservations. But this member's proposals keep their order
+ * (server/forwarding.h). So once a later proposal, the barrier, has been applied, the write has been applied or is
+ * lost. The barrier is a request to list the alarms, which upstream etcd also sends through the Raft log. Submitting
+ * it moves the writes from the list `abandoned` to `covered`, and its success frees those. */
 
 static void free_writes(struct limit_state *state, struct list *writes)
 {
@@ -444,11 +471,12 @@ static void free_writes(struct limit_state *state, struct list *writes)
 
 static void submit_barrier(struct limit_state *state);
 
-/* If the barrier was rejected, the next write under a quota submits it again, because retrying here could spin. */
+/* Frees the covered writes on success. After success or a timeout, submits another barrier if writes remain. After
+ * any other error, the next write under a quota does that, because retrying here could spin. */
 static void barrier_done(struct server_request *request)
 {
     struct limit_state *state = CONTAINER_OF(request, struct limit_state, barrier);
-    state->is_barrier_out = false;
+    state->is_barrier_in_flight = false;
     if (request->status == STATUS_OK) {
         free_writes(state, &state->covered);
     }
@@ -460,17 +488,19 @@ static void barrier_done(struct server_request *request)
     }
 }
 
+/* Does nothing if a barrier is in flight, or no write needs one. */
 static void submit_barrier(struct limit_state *state)
 {
     static const Etcdserverpb__AlarmRequest list_alarms = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    if (state->is_barrier_out || (list_empty(&state->abandoned) && list_empty(&state->covered))) {
+    if (state->is_barrier_in_flight ||
+        (list_empty(&state->abandoned) && list_empty(&state->covered))) {
         return;
     }
     while (!list_empty(&state->abandoned)) {
         list_add_tail(&state->covered, list_pop(&state->abandoned));
     }
     arena_reset(&state->barrier_arena);
-    state->is_barrier_out = true;
+    state->is_barrier_in_flight = true;
     state->barrier = (struct server_request){
         .kind = REQUEST_ALARM,
         .who = server_own_identity(state->server),
@@ -486,6 +516,7 @@ static void submit_barrier(struct limit_state *state)
 void quotas__complete(struct limit_state *state, struct quota_write *write, struct pace_slot *slot,
                       const struct server_request *request)
 {
+    /* The outcome is known if the write succeeded, never reached Raft, or was applied (began_at) and failed. */
     if (request->status == STATUS_OK || !request->is_in_raft || request->began_at != 0) {
         pacing__release(state, slot);
         write_free(write);
@@ -513,7 +544,7 @@ void quotas__retry_barrier(struct limit_state *state)
 
 void quotas__close(struct limit_state *state)
 {
-    ASSERT(!state->is_barrier_out);
+    ASSERT(!state->is_barrier_in_flight);
     free_writes(state, &state->abandoned);
     free_writes(state, &state->covered);
     arena_fini(&state->barrier_arena);
@@ -522,46 +553,48 @@ void quotas__close(struct limit_state *state)
 /* ---- admission ------------------------------------------------------------------------------- */
 
 /* Returns the narrowest quota of a put, or NULL. */
-static struct loaded_rule *quota_of(const struct judge *judge, const struct key_op *op)
+static struct loaded_rule *quota_of(const struct quota_check *check, const struct key_op *op)
 {
-    return op->kind == KEY_OP_PUT ? quotas__narrowest(judge->state, op->keys.from) : NULL;
+    return op->kind == KEY_OP_PUT ? quotas__narrowest(check->state, op->keys.from) : NULL;
 }
 
 static void count_put(void *ctx, const struct key_op *op)
 {
-    struct judge *judge = ctx;
-    if (quota_of(judge, op) != NULL) {
-        judge->put_count++;
-        judge->is_denied |= !shape__may_write(judge->machine, judge->request, op->keys.from);
+    struct quota_check *check = ctx;
+    if (quota_of(check, op) != NULL) {
+        check->put_count++;
+        check->is_denied |= !shape__may_write(check->machine, check->request, op->keys.from);
     }
 }
 
+/* Records a put in the write, and adds its growth to `gross` of its quota and of all enclosing quotas. */
 static void record_put(void *ctx, const struct key_op *op)
 {
-    struct judge *judge = ctx;
-    struct loaded_rule *rule = quota_of(judge, op);
+    struct quota_check *check = ctx;
+    struct loaded_rule *rule = quota_of(check, op);
     if (rule == NULL) {
         return;
     }
-    struct put *put = &judge->write->puts[judge->write->put_count++];
-    *put = put_of(judge->machine, op->message);
-    put->key = keep(judge->write, put->key);
-    shares__add_put(&judge->write->share, &judge->write->arena, rule, put->key.len,
+    struct put *put = &check->write->puts[check->write->put_count++];
+    *put = sized_put(check->machine, op->message);
+    put->key = copy_key(check->write, put->key);
+    shares__add_put(&check->write->share, &check->write->arena, rule, put->key.len,
                     (uint64_t)put->size);
-    struct growth added = added_by(judge->machine, put);
+    struct growth added = added_by(check->machine, put);
     for (; rule != NULL; rule = rule->quota.parent) {
         struct quota *quota = &rule->quota;
         if (!quota->is_touched) {
             quota->is_touched = true;
             quota->gross = (struct growth){0};
-            quota->next_touched = judge->touched;
-            judge->touched = rule;
+            quota->next_touched = check->touched;
+            check->touched = rule;
         }
         quota->gross =
-            growth_sum(quota->gross, is_claimed(judge, quota, &op->keys) ? full_size(put) : added);
+            growth_sum(quota->gross, is_claimed(check, quota, &op->keys) ? full_size(put) : added);
     }
 }
 
+/* The usage of a prefix, and what the other writes in flight and this write (`own`) can add to it. */
 struct forecast {
     struct key_count usage;
     struct growth in_flight;
@@ -588,8 +621,9 @@ static enum rule_bound exceeded_bound(const struct rule *rule, const struct fore
 }
 
 /* Estimates the growth of a prefix in up to three steps. Each is more precise and more expensive than the previous
- * one, and runs only if that one exceeds the quota. */
-static struct forecast estimate(struct judge *judge, struct loaded_rule *rule)
+ * one, and runs only if that one exceeds the quota: the writes in flight at their full size; at what they add; and a
+ * Txn at its net growth. */
+static struct forecast estimate(struct quota_check *check, struct loaded_rule *rule)
 {
     struct forecast forecast = {
         .usage = quotas__usage(rule), .in_flight = rule->quota.full, .own = rule->quota.gross};
@@ -597,15 +631,15 @@ static struct forecast estimate(struct judge *judge, struct loaded_rule *rule)
         forecast.in_flight = pending_growth(rule, forecast.usage);
     }
     if (exceeded_bound(&rule->rule, &forecast) != RULE_BOUND_COUNT &&
-        judge->request->kind == REQUEST_TXN) {
-        struct growth net = growth_positive(txn_growth(judge, judge->request->message));
-        forecast.own = judge->steps <= STEPS_MAX ? net : forecast.own;
+        check->request->kind == REQUEST_TXN) {
+        struct growth net = growth_positive(txn_growth(check, check->request->message));
+        forecast.own = check->steps <= STEPS_MAX ? net : forecast.own;
     }
     return forecast;
 }
 
-static void explain(struct loaded_rule *rule, const struct forecast *forecast,
-                    enum rule_bound bound, struct errbuf *why)
+static void format_quota_error(struct loaded_rule *rule, const struct forecast *forecast,
+                               enum rule_bound bound, struct errbuf *why)
 {
     bool is_keys = bound == RULE_MAX_KEYS;
     (void)errf(why, ERR_NOSPACE,
@@ -617,22 +651,23 @@ static void explain(struct loaded_rule *rule, const struct forecast *forecast,
                is_keys ? forecast->own.keys : forecast->own.bytes);
 }
 
-/* Returns false if the quota rejects. The write gets a reservation in either case. */
-static bool reserve(struct judge *judge, const struct caller *caller, struct loaded_rule *rule,
-                    struct errbuf *why)
+/* Checks the write against one quota. Returns false if the quota rejects. The write gets a reservation in either
+ * case. */
+static bool reserve(struct quota_check *check, const struct caller *caller,
+                    struct loaded_rule *rule, struct errbuf *why)
 {
-    struct reservation *reservation = ARENA_NEW(&judge->write->arena, struct reservation);
+    struct reservation *reservation = ARENA_NEW(&check->write->arena, struct reservation);
     reservation->rule = rules__ref(rule);
-    reservation->write = judge->write;
-    reservation->next = judge->write->reservations;
-    judge->write->reservations = judge->reservation = reservation;
-    const struct forecast forecast = estimate(judge, rule);
+    reservation->write = check->write;
+    reservation->next = check->write->reservations;
+    check->write->reservations = check->reservation = reservation;
+    const struct forecast forecast = estimate(check, rule);
     enum rule_bound bound = exceeded_bound(&rule->rule, &forecast);
     if (bound != RULE_BOUND_COUNT) {
-        rules__count_excess(rule, bound, caller);
-        explain(rule, &forecast, bound, why);
+        rules__count_exceeded(rule, bound, caller);
+        format_quota_error(rule, &forecast, bound, why);
     }
-    hold(reservation);
+    add_reservation(reservation);
     return bound == RULE_BOUND_COUNT || rule->rule.is_report_only;
 }
 
@@ -640,23 +675,24 @@ bool quotas__admit(struct limit_state *state, const struct caller *caller,
                    const struct server_request *request, struct quota_write **out,
                    struct errbuf *why)
 {
-    struct judge judge = {.state = state, .machine = state->machine, .request = request};
+    struct quota_check check = {.state = state, .machine = state->machine, .request = request};
     bool is_admitted = true;
     *out = NULL;
     if (state->of[RULE_QUOTA].count > 0 && request_is_write(request->kind)) {
-        shape__each_op(request, count_put, &judge);
+        shape__each_op(request, count_put, &check);
     }
-    if (judge.put_count == 0 || judge.is_denied || shape__is_compaction(state->machine, request)) {
+    /* Quotas never block the Txn through which kube-apiserver compacts. */
+    if (check.put_count == 0 || check.is_denied || shape__is_compaction(state->machine, request)) {
         return true;
     }
     submit_barrier(state);
-    struct quota_write *write = judge.write = NEW(struct quota_write);
+    struct quota_write *write = check.write = NEW(struct quota_write);
     arena_init(&write->arena);
-    write->puts = arena_alloc(&write->arena, judge.put_count * sizeof(*write->puts));
-    shape__each_op(request, record_put, &judge);
-    for (struct loaded_rule *rule = judge.touched; rule != NULL; rule = rule->quota.next_touched) {
+    write->puts = arena_alloc(&write->arena, check.put_count * sizeof(*write->puts));
+    shape__each_op(request, record_put, &check);
+    for (struct loaded_rule *rule = check.touched; rule != NULL; rule = rule->quota.next_touched) {
         rule->quota.is_touched = false;
-        is_admitted = is_admitted && reserve(&judge, caller, rule, why);
+        is_admitted = is_admitted && reserve(&check, caller, rule, why);
     }
     if (!is_admitted || !shares__admit(state, caller, &write->share, why)) {
         write_free(write);

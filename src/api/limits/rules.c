@@ -1,8 +1,9 @@
-/* The table of rules: a cache of the keys under RULE_PREFIX, with their metrics and log lines.
+/* The table of rules (limits and quotas): a cache of the keys under RULE_PREFIX, with their metrics and log lines.
  *
- * The machine reports every change of those keys, and every snapshot that it installs. The table is then reloaded
- * before its next use. A key whose revision is unchanged keeps its accounts, so changing one rule forgives no debt
- * under another. */
+ * The state machine reports every change of those keys, and every snapshot that it installs. That marks the table as
+ * stale, and rules__refresh() reloads it before its next use. A rule whose key has the same revision keeps its
+ * accounts (accounts.c), so changing one rule does not reset the usage under another. A changed or deleted rule is
+ * "retired": it leaves the table, but lives on while requests or streams reference it. */
 #include "api/limits/limits_priv.h"
 
 #include "codec/proto/pb.h"
@@ -18,30 +19,31 @@
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
-struct family {
+/* The name, help and type that all series of one Prometheus metric share. */
+struct metric_desc {
     const char *name;
     const char *help;
     bool is_gauge;
 };
 
-static const struct family limit_exceeded = {
+static const struct metric_desc limit_exceeded = {
     "etcdc_limit_exceeded_total",
     "Requests that a limit rejected and watch streams that it delayed, or would have in report "
     "mode.",
     false};
-static const struct family limit_delayed = {
+static const struct metric_desc limit_delayed = {
     "etcdc_limit_delayed_total",
     "Requests, new watchers and parts of snapshots that a rate limit delayed.", false};
-static const struct family quota_exceeded = {
+static const struct metric_desc quota_exceeded = {
     "etcdc_quota_exceeded_total", "Writes that a quota rejected, or would have in report mode.",
     false};
-static const struct family quota_used = {"etcdc_quota_used_ratio",
-                                         "Usage of a key prefix divided by its quota.", true};
-static const struct family share_used = {
+static const struct metric_desc quota_used = {"etcdc_quota_used_ratio",
+                                              "Usage of a key prefix divided by its quota.", true};
+static const struct metric_desc share_used = {
     "etcdc_quota_share_used_ratio",
     "Space of a key prefix in the database, with its history, divided by its share.", true};
 
-static struct metric *add_series(struct limit_state *state, const struct family *family,
+static struct metric *add_series(struct limit_state *state, const struct metric_desc *metric_desc,
                                  const char *limit, bool is_report_only, struct slice rule)
 {
     struct buf labels = {0};
@@ -49,19 +51,20 @@ static struct metric *add_series(struct limit_state *state, const struct family 
                is_report_only ? "report" : "enforce");
     metrics_escape(rule, &labels);
     buf_append_byte(&labels, '"');
-    struct metric *metric = (family->is_gauge ? metrics_gauge : metrics_counter)(
-        state->series, family->name, family->help, buf_cstr(&labels));
+    struct metric *metric = (metric_desc->is_gauge ? metrics_gauge : metrics_counter)(
+        state->series, metric_desc->name, metric_desc->help, buf_cstr(&labels));
     state->series_count++;
     buf_fini(&labels);
     return metric;
 }
 
-static struct metric *other_series(struct limit_state *state, const struct family *family,
+static struct metric *other_series(struct limit_state *state, const struct metric_desc *metric_desc,
                                    bool is_report_only)
 {
-    return add_series(state, family, "other", is_report_only, SLICE("other"));
+    return add_series(state, metric_desc, "other", is_report_only, SLICE("other"));
 }
 
+/* Points all counters of the rule at the shared series labeled "other", and detaches its gauges. */
 static void count_as_other(struct loaded_rule *loaded)
 {
     const struct limit_state *state = loaded->state;
@@ -77,12 +80,12 @@ static void count_as_other(struct loaded_rule *loaded)
     }
 }
 
-/* Sets series[bound], unless that would be one series too many. */
-static void own_series(struct loaded_rule *loaded, const struct family *family,
-                       enum rule_bound bound, struct metric **series)
+/* Gives the rule a series of its own in series[bound], unless SERIES_MAX is reached. */
+static void add_own_series(struct loaded_rule *loaded, const struct metric_desc *metric_desc,
+                           enum rule_bound bound, struct metric **series)
 {
     if (loaded->state->series_count < SERIES_MAX) {
-        series[bound] = add_series(loaded->state, family, rule_bound_field(bound),
+        series[bound] = add_series(loaded->state, metric_desc, rule_bound_field(bound),
                                    loaded->rule.is_report_only, buf_slice(&loaded->name));
     }
 }
@@ -96,19 +99,20 @@ static void add_rule_series(struct loaded_rule *loaded)
         if (!rule_has(rule, bound)) {
             continue;
         }
-        own_series(loaded, is_quota ? &quota_exceeded : &limit_exceeded, bound, loaded->exceeded);
+        add_own_series(loaded, is_quota ? &quota_exceeded : &limit_exceeded, bound,
+                       loaded->exceeded);
         if (bound < ARRAY_LEN(loaded->delayed) && !rule->is_report_only) {
-            own_series(loaded, &limit_delayed, bound, loaded->delayed);
+            add_own_series(loaded, &limit_delayed, bound, loaded->delayed);
         }
         if (is_quota) {
-            own_series(loaded, &quota_used, bound, loaded->used);
+            add_own_series(loaded, &quota_used, bound, loaded->used);
         }
     }
 }
 
-/* The series depend only on the present table. The old group is freed last, so those that remain keep their
- * values and addresses. */
-static void derive_series(struct limit_state *state)
+/* Rebuilds all series from the table. The old group is freed last, so a series that is in both groups keeps its
+ * value and address. */
+static void rebuild_series(struct limit_state *state)
 {
     struct metrics *old = state->series;
     state->series = metrics_group_new(state->metrics);
@@ -118,6 +122,7 @@ static void derive_series(struct limit_state *state)
         state->other_quotas[is_report_only] = other_series(state, &quota_exceeded, is_report_only);
     }
     state->other_delayed = other_series(state, &limit_delayed, false);
+    /* Register both gauges, so that they are exported even without a quota. */
     (void)other_series(state, &quota_used, false);
     (void)other_series(state, &share_used, false);
     for (size_t i = 0; i < state->all.count; i++) {
@@ -148,6 +153,7 @@ static void set_used(const struct loaded_rule *loaded, struct key_count usage)
     }
 }
 
+/* Updates the usage gauges when the metrics are scraped. */
 static void collect_usage(void *ctx)
 {
     const struct rule_list *quotas = &((struct limit_state *)ctx)->of[RULE_QUOTA];
@@ -162,7 +168,8 @@ static void collect_usage(void *ctx)
     }
 }
 
-static void log_excess(struct loaded_rule *rule, enum rule_bound bound, const struct caller *caller)
+static void log_exceeded(struct loaded_rule *rule, enum rule_bound bound,
+                         const struct caller *caller)
 {
     mono_ns now = loop_now(rule->state->loop);
     if (now >= rule->next_log) {
@@ -176,11 +183,11 @@ static void log_excess(struct loaded_rule *rule, enum rule_bound bound, const st
     }
 }
 
-void rules__count_excess(struct loaded_rule *rule, enum rule_bound bound,
-                         const struct caller *caller)
+void rules__count_exceeded(struct loaded_rule *rule, enum rule_bound bound,
+                           const struct caller *caller)
 {
     metric_add(rule->exceeded[bound], 1);
-    log_excess(rule, bound, caller);
+    log_exceeded(rule, bound, caller);
 }
 
 void rules__count_delay(struct loaded_rule *rule, enum rule_bound bound,
@@ -188,14 +195,14 @@ void rules__count_delay(struct loaded_rule *rule, enum rule_bound bound,
 {
     ASSERT(bound < ARRAY_LEN(rule->delayed));
     metric_add(rule->delayed[bound], 1);
-    log_excess(rule, bound, caller);
+    log_exceeded(rule, bound, caller);
 }
 
-/* client_error_is_throttle() parses this message. */
+/* Counts the rejection and writes the client's error message. client_error_is_throttle() parses this message. */
 void rules__reject(struct loaded_rule *rule, enum rule_bound bound, const struct caller *caller,
                    struct errbuf *why)
 {
-    rules__count_excess(rule, bound, caller);
+    rules__count_exceeded(rule, bound, caller);
     (void)errf(why, ERR_AGAIN, "etcdserver: limit exceeded: %s=%" PRIu64 " (%s)",
                rule_bound_flag(bound), rule->rule.max[bound], buf_cstr(&rule->name));
 }
@@ -224,7 +231,7 @@ void rules__unref(struct loaded_rule **rule)
     }
 }
 
-static void retire(struct loaded_rule *rule)
+static void retire_rule(struct loaded_rule *rule)
 {
     count_as_other(rule); /* Requests and streams may hold it for longer than its series last. */
     accounts__retire(rule);
@@ -238,6 +245,7 @@ static struct slice bounded_key(struct slice key)
     return slice_of(key.data, MIN(key.len, len_max));
 }
 
+/* Reads the rule's value from the store, and parses it into loaded->rule. */
 static FALLIBLE read_rule(struct mvcc_read *read, const struct key_version *version,
                           struct loaded_rule *loaded, struct errbuf *why)
 {
@@ -256,8 +264,9 @@ static FALLIBLE read_rule(struct mvcc_read *read, const struct key_version *vers
     return ERR_OK;
 }
 
-static struct loaded_rule *load(struct limit_state *state, struct mvcc_read *read,
-                                const struct key_version *version)
+/* Returns a new table entry for a key. An invalid rule gets an entry too, with `error` set. */
+static struct loaded_rule *load_rule(struct limit_state *state, struct mvcc_read *read,
+                                     const struct key_version *version)
 {
     struct loaded_rule *loaded = NEW(struct loaded_rule);
     struct errbuf why;
@@ -287,7 +296,7 @@ static void list_fini(struct rule_list *list)
     *list = (struct rule_list){0};
 }
 
-static struct rule_list list_with_room(size_t count)
+static struct rule_list list_with_capacity(size_t count)
 {
     return (struct rule_list){.items = count == 0 ? NULL : mem_array(count, sizeof(void *))};
 }
@@ -296,24 +305,25 @@ static void retire_deleted(struct loaded_rule *rule)
 {
     LOG_INFO(server_log(rule->state->server), "removed a limit or a quota",
              log_slice("key", buf_slice(&rule->key)));
-    retire(rule);
+    retire_rule(rule);
 }
 
-/* Returns the old table's rule for this revision of a key, or NULL. Retires the old rules before it. */
-static struct loaded_rule *take_unchanged(const struct rule_list *old, size_t *at,
+/* One step of merging the old table with the stored keys, both in key order. Advances *old_index past version->key,
+ * and retires the deleted or changed rules on the way. Returns the old rule if the key is unchanged, else NULL. */
+static struct loaded_rule *take_unchanged(const struct rule_list *old, size_t *old_index,
                                           const struct key_version *version)
 {
-    while (*at < old->count) {
-        struct loaded_rule *rule = old->items[*at];
+    while (*old_index < old->count) {
+        struct loaded_rule *rule = old->items[*old_index];
         int order = slice_cmp(buf_slice(&rule->key), bounded_key(version->key));
         if (order > 0) {
             break;
         }
-        ++*at;
+        ++*old_index;
         if (order < 0) {
             retire_deleted(rule);
         } else if (revision_cmp(rule->mod, version->mod) != 0) {
-            retire(rule);
+            retire_rule(rule);
         } else {
             return rule;
         }
@@ -321,32 +331,33 @@ static struct loaded_rule *take_unchanged(const struct rule_list *old, size_t *a
     return NULL;
 }
 
-/* The read sees whole revisions, also while a large Txn is half applied. */
+/* Rebuilds state->all from the store. The read sees whole revisions, also while a large Txn is half applied. */
 static void read_table(struct limit_state *state)
 {
     const struct key_range keys = key_range_of(SLICE(RULE_PREFIX), SLICE(RULE_PREFIX_END));
     struct mvcc *store = state->machine->mvcc;
     struct rule_list old = state->all;
-    size_t at = 0;
+    size_t old_index = 0;
     struct mvcc_read read;
     struct key_version version;
     enum err err = mvcc_read_open(store, &keys, 0, &read);
     ASSERT(err == ERR_OK); /* The current revision is never compacted. */
-    state->all = list_with_room(RULES_MAX);
+    state->all = list_with_capacity(RULES_MAX);
     while (state->all.count < RULES_MAX && mvcc_read_key(&read, &version, NULL)) {
-        struct loaded_rule *rule = take_unchanged(&old, &at, &version);
-        state->all.items[state->all.count++] = rule != NULL ? rule : load(state, &read, &version);
+        struct loaded_rule *rule = take_unchanged(&old, &old_index, &version);
+        state->all.items[state->all.count++] =
+            rule != NULL ? rule : load_rule(state, &read, &version);
     }
     mvcc_read_close(&read);
-    for (; at < old.count; at++) {
-        retire_deleted(old.items[at]);
+    for (; old_index < old.count; old_index++) {
+        retire_deleted(old.items[old_index]);
     }
     list_fini(&old);
     uint64_t stored = mvcc_count(store, &keys, 0).keys;
-    state->surplus = stored > RULES_MAX ? stored - RULES_MAX : 0;
-    if (state->surplus > 0) {
+    state->keys_over_max = stored > RULES_MAX ? stored - RULES_MAX : 0;
+    if (state->keys_over_max > 0) {
         LOG_WARN(server_log(state->server), "ignoring limits and quotas beyond the maximum number",
-                 log_u64("ignored", state->surplus), log_u64("max", RULES_MAX));
+                 log_u64("ignored", state->keys_over_max), log_u64("max", RULES_MAX));
     }
 }
 
@@ -360,14 +371,14 @@ static int narrowest_first(const void *left, const void *right)
     return slice_cmp(a->subject, b->subject);
 }
 
-/* Returns the number of valid rules. */
+/* Rebuilds the per-scope lists state->of[] from state->all. Returns the number of valid rules. */
 static size_t sort_by_scope(struct limit_state *state)
 {
     size_t valid = 0;
     for (enum rule_scope scope = 0; scope < RULE_SCOPE_COUNT; scope++) {
         struct rule_list *list = &state->of[scope];
         list_fini(list);
-        *list = list_with_room(state->all.count);
+        *list = list_with_capacity(state->all.count);
         for (size_t i = 0; i < state->all.count; i++) {
             struct loaded_rule *rule = state->all.items[i];
             if (rule->error == NULL && rule->rule.scope == scope) {
@@ -384,8 +395,9 @@ static size_t sort_by_scope(struct limit_state *state)
     return valid;
 }
 
-/* Limits stay active after the last rule is deleted, because new writes must not overtake delayed ones. */
-void rules__note_activity(struct limit_state *state)
+/* Recomputes limits.is_active. Limits stay active after the last rule is deleted, because new writes must not
+ * overtake delayed ones. */
+void rules__update_is_active(struct limit_state *state)
 {
     state->limits->is_active = state->is_stale || state->all.count > 0 || state->wait_count > 0 ||
                                !list_empty(&state->pacing.turns);
@@ -398,11 +410,11 @@ bool rules__refresh(struct limit_state *state)
         read_table(state);
         size_t valid = sort_by_scope(state);
         shares__divide(state);
-        derive_series(state);
+        rebuild_series(state);
         metric_set(state->overcommitted, state->shares.is_overcommitted);
         metric_set(state->active_count, (double)valid);
-        metric_set(state->ignored_count, (double)(state->all.count - valid + state->surplus));
-        rules__note_activity(state);
+        metric_set(state->ignored_count, (double)(state->all.count - valid + state->keys_over_max));
+        rules__update_is_active(state);
         state->seed = state->seed != 0 ? state->seed : env_random_u64(state->env);
         streams__rules_changed(state);
         waits__rules_changed(state);
@@ -415,14 +427,14 @@ static void reload(struct task *task)
     (void)rules__refresh(CONTAINER_OF(task, struct limit_state, reload));
 }
 
-/* A member that has no rules, before or after a snapshot, does nothing at all. */
+/* Marks the table as stale and schedules a reload, unless it is empty and the store has no rules either. */
 static void rules_changed(void *ctx)
 {
     struct limit_state *state = ctx;
     const struct key_range keys = key_range_of(SLICE(RULE_PREFIX), SLICE(RULE_PREFIX_END));
     if (state->all.count > 0 || mvcc_count(state->machine->mvcc, &keys, 0).keys > 0) {
         state->is_stale = true;
-        rules__note_activity(state);
+        rules__update_is_active(state);
         loop_task_add(state->loop, LOOP_STEP, &state->reload);
     }
 }
@@ -431,7 +443,7 @@ void rules__init(struct limit_state *state)
 {
     static const char help[] = "Stored limits and quotas. An invalid one is ignored.";
     task_init(&state->reload, reload);
-    derive_series(state);
+    rebuild_series(state);
     state->active_count = metrics_gauge(state->metrics, "etcdc_rules", help, "state=\"active\"");
     state->ignored_count = metrics_gauge(state->metrics, "etcdc_rules", help, "state=\"ignored\"");
     state->overcommitted = metrics_gauge(
@@ -446,7 +458,7 @@ void rules__fini(struct limit_state *state)
 {
     loop_task_remove(&state->reload);
     for (size_t i = 0; i < state->all.count; i++) {
-        retire(state->all.items[i]);
+        retire_rule(state->all.items[i]);
     }
     list_fini(&state->all);
     for (enum rule_scope scope = 0; scope < RULE_SCOPE_COUNT; scope++) {
@@ -470,6 +482,8 @@ struct loaded_rule *rules__floor(const struct rule_list *list, struct slice subj
     return low == 0 ? NULL : list->items[low - 1];
 }
 
+/* Returns true if the rule may be shown. Without a viewer, all are. A viewer sees only the quotas whose whole prefix
+ * it may read or write. */
 static bool is_visible(const struct loaded_rule *rule, const struct identity *viewer)
 {
     if (viewer == NULL || rule->rule.scope != RULE_QUOTA) {

@@ -1,4 +1,5 @@
-/* Classifies a request for limits: the keys that it touches, its cost, and whether it is exempt.
+/* Classifies a request for limits: the keys that it touches, whether it may change the keys that store the rules
+ * (RULE_PREFIX), whether it is exempt from rate limits, and its cost (struct demand).
  *
  * The recursion into a Txn is bounded by the depth that the decoder accepts from clients. */
 #include "api/limits/limits_priv.h"
@@ -80,6 +81,7 @@ void shape__each_op(const struct server_request *request, key_op_fn *each, void 
 
 /* ---- the keys of the rules ------------------------------------------------------------------- */
 
+/* Returns true if the range lies entirely under RULE_PREFIX. */
 static bool has_only_rules(const struct key_range *keys)
 {
     return rule_is_key(keys->from) &&
@@ -87,7 +89,8 @@ static bool has_only_rules(const struct key_range *keys)
             (keys->kind == KEY_SPAN && slice_cmp(keys->end, slice_str(rule_prefix_end)) <= 0));
 }
 
-/* An invalid key is no rule, so it blocks no delete. */
+/* Returns true if a range of several keys includes a stored rule. An invalid rule does not count, so it blocks no
+ * delete. Keys beyond RULES_MAX are not parsed, and count as rules. */
 static bool has_stored_rule(struct limit_state *state, const struct key_range *keys)
 {
     struct key_range common = key_range_of(slice_str(rule_prefix), slice_str(rule_prefix_end));
@@ -107,13 +110,13 @@ static bool has_stored_rule(struct limit_state *state, const struct key_range *k
             return true;
         }
     }
-    return state->surplus > 0;
+    return state->keys_over_max > 0;
 }
 
 struct rule_changes {
     struct limit_state *state;
-    bool is_deliberate; /* An operation writes only under RULE_PREFIX. */
-    bool is_incidental; /* A wider delete includes a rule. */
+    bool targets_rules;          /* An operation writes only under RULE_PREFIX. */
+    bool deletes_rules_in_range; /* A wider delete includes a rule. */
 };
 
 static void note_rule_change(void *ctx, const struct key_op *op)
@@ -123,9 +126,9 @@ static void note_rule_change(void *ctx, const struct key_op *op)
         return;
     }
     if (has_only_rules(&op->keys)) {
-        changes->is_deliberate = true;
-    } else if (!changes->is_incidental && has_stored_rule(changes->state, &op->keys)) {
-        changes->is_incidental = true;
+        changes->targets_rules = true;
+    } else if (!changes->deletes_rules_in_range && has_stored_rule(changes->state, &op->keys)) {
+        changes->deletes_rules_in_range = true;
     }
 }
 
@@ -135,17 +138,19 @@ enum status shape__guard_rules(struct limit_state *state, struct server_request 
     if (request_is_write(request->kind)) {
         shape__each_op(request, note_rule_change, &changes);
     }
-    if (!changes.is_deliberate && !changes.is_incidental) {
+    if (!changes.targets_rules && !changes.deletes_rules_in_range) {
         return STATUS_OK;
     }
-    /* A user whose permissions include the prefix learns that it can delete around the rules. */
+    /* Only an administrator may write rules, and nobody may delete them as part of a wider range. For such a delete,
+     * a user who may write the prefix gets STATUS_DELETES_RULES too, which explains the problem better than
+     * "permission denied". */
     enum status status = permit_admin(state->machine, &request->who);
     if (status != STATUS_OK &&
-        (changes.is_deliberate ||
+        (changes.targets_rules ||
          !shape__may_write(state->machine, request, slice_str(rule_prefix)))) {
         return status == STATUS_USER_EMPTY ? status : STATUS_PERMISSION_DENIED;
     }
-    return changes.is_incidental ? STATUS_DELETES_RULES : STATUS_OK;
+    return changes.deletes_rules_in_range ? STATUS_DELETES_RULES : STATUS_OK;
 }
 
 /* ---- exemptions ------------------------------------------------------------------------------ */
@@ -159,31 +164,31 @@ static const bool is_exempt_kind[REQUEST_KIND_COUNT] = {
 };
 
 /* A summary of the operations of one request. */
-struct survey {
+struct op_summary {
     size_t counts[KEY_OP_DELETE + 1];
     size_t total;
-    size_t of_rules;      /* operations that stay under RULE_PREFIX */
-    size_t of_compaction; /* operations on the key through which kube-apiserver compacts */
+    size_t rule_op_count;       /* operations that stay under RULE_PREFIX */
+    size_t compaction_op_count; /* operations on the key through which kube-apiserver compacts */
     bool returns_rows;
     struct key_range deleted; /* by the last delete */
 };
 
-static void survey_op(void *ctx, const struct key_op *op)
+static void summarize_op(void *ctx, const struct key_op *op)
 {
-    struct survey *survey = ctx;
-    survey->counts[op->kind]++;
-    survey->total++;
-    survey->of_rules += has_only_rules(&op->keys);
-    survey->of_compaction +=
+    struct op_summary *summary = ctx;
+    summary->counts[op->kind]++;
+    summary->total++;
+    summary->rule_op_count += has_only_rules(&op->keys);
+    summary->compaction_op_count +=
         op->keys.kind == KEY_ONE && slice_eq(op->keys.from, SLICE("compact_rev_key"));
     if (op->kind == KEY_OP_RANGE) {
-        survey->returns_rows = true;
+        summary->returns_rows = true;
     } else if (op->kind == KEY_OP_PUT) {
-        survey->returns_rows |= ((const Etcdserverpb__PutRequest *)op->message)->prev_kv != 0;
+        summary->returns_rows |= ((const Etcdserverpb__PutRequest *)op->message)->prev_kv != 0;
     } else if (op->kind == KEY_OP_DELETE) {
-        survey->returns_rows |=
+        summary->returns_rows |=
             ((const Etcdserverpb__DeleteRangeRequest *)op->message)->prev_kv != 0;
-        survey->deleted = op->keys;
+        summary->deleted = op->keys;
     }
 }
 
@@ -193,7 +198,8 @@ bool shape__may_write(struct machine *machine, const struct server_request *requ
     return permit_keys_recheck(machine, &request->who, AUTH_WRITE, key, SLICE_EMPTY) == STATUS_OK;
 }
 
-/* A write that will be denied still goes through the Raft log, and could be repeated forever. So it is never exempt. */
+/* The precondition of an exempt write to `key`. A write that will be denied still goes through the Raft log, and
+ * could be repeated forever, so it is never exempt. */
 static bool is_small_and_permitted(struct machine *machine, const struct server_request *request,
                                    struct slice key)
 {
@@ -207,7 +213,8 @@ static bool is_small_or_absent(const struct machine *machine, struct slice key)
     return !mvcc_peek_version(machine->mvcc, key, &version) || version.row_len <= EXEMPT_BYTES_MAX;
 }
 
-/* `etcdctl endpoint health` reads "health", and kube-apiserver "<its prefix>/health", which does not exist. */
+/* Returns true for the read of a health check. `etcdctl endpoint health` reads "health", and kube-apiserver "<its
+ * prefix>/health", which does not exist. */
 static bool is_health_check(const struct machine *machine, const Etcdserverpb__RangeRequest *range)
 {
     const struct slice suffix = SLICE("/health");
@@ -223,58 +230,62 @@ static bool is_health_check(const struct machine *machine, const Etcdserverpb__R
            !mvcc_peek_version(machine->mvcc, key, &version);
 }
 
-/* Unlocking and resigning delete one key that has a lease, in clientv3 as in the server. Each such request that
- * succeeds needs a put before it, which is limited. */
-static bool is_release(struct machine *machine, const struct server_request *request,
-                       const struct survey *survey)
+/* Returns true for an unlock or a resignation: the delete of one key that has a lease, either plain or as a Txn with
+ * one compare of that key, which is predicted to hold. The exemption is safe because each such delete needs a put
+ * before it, which is limited. */
+static bool is_lock_release(struct machine *machine, const struct server_request *request,
+                            const struct op_summary *summary)
 {
     lease_id lease = 0;
-    if (survey->counts[KEY_OP_DELETE] != 1 || survey->deleted.kind != KEY_ONE ||
-        survey->total != 1 + survey->counts[KEY_OP_COMPARE] ||
-        !lessor_lease_of(machine->lessor, survey->deleted.from, &lease) || lease == 0 ||
-        survey->returns_rows || !is_small_and_permitted(machine, request, survey->deleted.from)) {
+    if (summary->counts[KEY_OP_DELETE] != 1 || summary->deleted.kind != KEY_ONE ||
+        summary->total != 1 + summary->counts[KEY_OP_COMPARE] ||
+        !lessor_lease_of(machine->lessor, summary->deleted.from, &lease) || lease == 0 ||
+        summary->returns_rows || !is_small_and_permitted(machine, request, summary->deleted.from)) {
         return false;
     }
     if (request->kind == REQUEST_DELETE_RANGE) {
         return true;
     }
     const Etcdserverpb__TxnRequest *txn = request->message;
-    return txn->n_compare == 1 && slice_eq(pb_bytes(txn->compare[0]->key), survey->deleted.from) &&
+    return txn->n_compare == 1 && slice_eq(pb_bytes(txn->compare[0]->key), summary->deleted.from) &&
            txn->n_success == 1 &&
            txn->success[0]->request_case ==
                ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE &&
            txn_exec_predict(machine->mvcc, txn) == COMPARE_HOLDS;
 }
 
+/* Returns true for kube-apiserver's small Txn on "compact_rev_key". */
 static bool is_compaction(struct machine *machine, const struct server_request *request,
-                          const struct survey *survey)
+                          const struct op_summary *summary)
 {
-    return request->kind == REQUEST_TXN && survey->of_compaction == survey->total &&
-           survey->counts[KEY_OP_PUT] == 1 &&
+    return request->kind == REQUEST_TXN && summary->compaction_op_count == summary->total &&
+           summary->counts[KEY_OP_PUT] == 1 &&
            is_small_and_permitted(machine, request, SLICE("compact_rev_key")) &&
            is_small_or_absent(machine, SLICE("compact_rev_key"));
 }
 
 bool shape__is_compaction(struct machine *machine, const struct server_request *request)
 {
-    struct survey survey = {0};
-    shape__each_op(request, survey_op, &survey);
-    return is_compaction(machine, request, &survey);
+    struct op_summary summary = {0};
+    shape__each_op(request, summarize_op, &summary);
+    return is_compaction(machine, request, &summary);
 }
 
 static bool is_exempt(struct machine *machine, const struct server_request *request,
-                      const struct survey *survey)
+                      const struct op_summary *summary)
 {
     enum request_kind kind = request->kind;
     if (is_exempt_kind[kind]) {
         return !request_is_write(kind) || request->encoded.len <= KEYLESS_BYTES_MAX;
     }
-    /* `etcdctl limit set` looks up the user of a rule. */
+    /* Administration is exempt when a member or an administrator sends it: membership changes, auth management and
+     * access to the rules. UserGet is included because `etcdctl limit set` looks up the user of a rule. */
     if (request_changes_members(kind) || kind == REQUEST_USER_GET ||
         request_type(kind)->right == RIGHT_ADMIN_TWICE ||
-        (survey->total > 0 && survey->of_rules == survey->total)) {
+        (summary->total > 0 && summary->rule_op_count == summary->total)) {
         return request->who.is_member || permit_admin(machine, &request->who) == STATUS_OK;
     }
+    /* Revoking an existing lease is exempt if the user may write its first key, or it has no keys. */
     if (kind == REQUEST_LEASE_REVOKE) {
         const Etcdserverpb__LeaseRevokeRequest *revoke = request->message;
         struct slice key;
@@ -286,7 +297,7 @@ static bool is_exempt(struct machine *machine, const struct server_request *requ
     if (kind == REQUEST_RANGE) {
         return is_health_check(machine, request->message);
     }
-    return is_compaction(machine, request, survey) || is_release(machine, request, survey);
+    return is_compaction(machine, request, summary) || is_lock_release(machine, request, summary);
 }
 
 /* ---- cost ------------------------------------------------------------------------------------ */
@@ -312,47 +323,48 @@ static uint64_t count_txn_ops(const Etcdserverpb__TxnRequest *txn)
     return longer > 0 ? longer : 1;
 }
 
-struct estimate {
+struct byte_estimate {
     const struct machine *machine;
     uint64_t bytes;
 };
 
-/* A put with ignore_value stores and sends the old value again. */
+/* Adds the present size of the key of a put with ignore_value, which stores and sends the old value again. */
 static void add_kept_value(void *ctx, const struct key_op *op)
 {
-    struct estimate *estimate = ctx;
+    struct byte_estimate *byte_estimate = ctx;
     if (op->kind == KEY_OP_PUT && ((const Etcdserverpb__PutRequest *)op->message)->ignore_value) {
-        estimate->bytes += mvcc_count(estimate->machine->mvcc, &op->keys, 0).wire_bytes;
+        byte_estimate->bytes += mvcc_count(byte_estimate->machine->mvcc, &op->keys, 0).wire_bytes;
     }
 }
 
 struct demand shape__demand(struct machine *machine, const struct server_request *request)
 {
-    struct survey survey = {0};
-    shape__each_op(request, survey_op, &survey);
-    if (is_exempt(machine, request, &survey)) {
-        /* A lock is released after the writes that its holder has sent. */
+    struct op_summary summary = {0};
+    shape__each_op(request, summarize_op, &summary);
+    if (is_exempt(machine, request, &summary)) {
+        /* An exempt request costs nothing. But an unlock must not overtake the delayed writes of the lock's holder. */
         bool is_unlock = request->kind == REQUEST_LEASE_REVOKE ||
-                         (survey.counts[KEY_OP_DELETE] > 0 && survey.of_rules == 0);
+                         (summary.counts[KEY_OP_DELETE] > 0 && summary.rule_op_count == 0);
         return (struct demand){.is_ordered = is_unlock};
     }
     bool writes = request_is_write(request->kind);
     if (request->kind == REQUEST_V2) { /* A quorum read goes through the log too. */
         writes = strcmp(((const Etcdserverpb__Request *)request->message)->method, "QGET") != 0;
-        survey.returns_rows = true; /* Even a failed comparison returns the value. */
+        summary.returns_rows = true; /* Even a failed comparison returns the value. */
     }
-    struct estimate written = {.machine = machine, .bytes = request->encoded.len};
+    struct byte_estimate written = {.machine = machine, .bytes = request->encoded.len};
     shape__each_op(request, add_kept_value, &written);
     return (struct demand){
         .bounds = RULE_BIT(RULE_REQUESTS) | RULE_BIT(RULE_CONNECTIONS) |
                   (writes ? RULE_BIT(RULE_WRITE_BYTES) : 0) |
-                  (!writes || survey.returns_rows ? RULE_BIT(RULE_READ_BYTES) : 0),
+                  (!writes || summary.returns_rows ? RULE_BIT(RULE_READ_BYTES) : 0),
         .requests = is_txn(request) ? count_txn_ops(request->message) : 1,
         .write_bytes = writes ? written.bytes : 0,
         .is_ordered = writes,
     };
 }
 
+/* Returns the row length of one key at `revision`, or 0. */
 static uint64_t size_at(struct mvcc *store, const struct key_range *key, int64_t revision)
 {
     struct mvcc_read read;
@@ -365,14 +377,15 @@ static uint64_t size_at(struct mvcc *store, const struct key_range *key, int64_t
     return size;
 }
 
-/* The index has sums only for the current revision. So a range at an old one is estimated by its present size. */
+/* Adds the bytes that one operation is expected to return. The key index has sums only for the current revision, so
+ * a range at an old revision is estimated by its present size. */
 static void estimate_op(void *ctx, const struct key_op *op)
 {
-    struct estimate *estimate = ctx;
+    struct byte_estimate *byte_estimate = ctx;
     if ((op->kind == KEY_OP_PUT && ((const Etcdserverpb__PutRequest *)op->message)->prev_kv) ||
         (op->kind == KEY_OP_DELETE &&
          ((const Etcdserverpb__DeleteRangeRequest *)op->message)->prev_kv)) {
-        estimate->bytes += mvcc_count(estimate->machine->mvcc, &op->keys, 0).wire_bytes;
+        byte_estimate->bytes += mvcc_count(byte_estimate->machine->mvcc, &op->keys, 0).wire_bytes;
     }
     if (op->kind != KEY_OP_RANGE) {
         return;
@@ -382,23 +395,23 @@ static void estimate_op(void *ctx, const struct key_op *op)
         return;
     }
     if (range->revision > 0 && op->keys.kind == KEY_ONE && !range->keys_only) {
-        estimate->bytes += size_at(estimate->machine->mvcc, &op->keys, range->revision);
+        byte_estimate->bytes += size_at(byte_estimate->machine->mvcc, &op->keys, range->revision);
         return;
     }
-    struct key_count count = mvcc_count(estimate->machine->mvcc, &op->keys,
+    struct key_count count = mvcc_count(byte_estimate->machine->mvcc, &op->keys,
                                         range->limit > 0 ? (uint64_t)range->limit : 0);
-    estimate->bytes += range->keys_only ? count.keys * op->keys.from.len : count.wire_bytes;
+    byte_estimate->bytes += range->keys_only ? count.keys * op->keys.from.len : count.wire_bytes;
 }
 
 uint64_t shape__estimate_read(struct machine *machine, const struct server_request *request)
 {
-    struct estimate estimate = {.machine = machine};
+    struct byte_estimate byte_estimate = {.machine = machine};
     struct slice value;
     if ((request->kind == REQUEST_V2 || request->kind == REQUEST_V2_READ) &&
         v2store_value(machine->v2,
                       pb_bytes(((const Etcdserverpb__Request *)request->message)->path), &value)) {
         return value.len;
     }
-    shape__each_op(request, estimate_op, &estimate);
-    return estimate.bytes;
+    shape__each_op(request, estimate_op, &byte_estimate);
+    return byte_estimate.bytes;
 }

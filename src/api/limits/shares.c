@@ -1,26 +1,23 @@
-/* Keeps the history of one tenant from filling the database of all.
+/* Keeps the history of one tenant from filling the database of all. quotas.c bounds a prefix's live keys; this file
+ * divides the database file, in which old revisions take space too.
  *
- * A tenant is an enforced quota of bytes, and owns the keys that no narrower tenant covers. Its footprint is the space
- * of their rows, old revisions included, and of the tombstones that deleting them would add (state/mvcc/footprint.h).
- * So a delete never raises a footprint, and needs no check.
+ * Tenant: a key prefix with an enforced byte quota. It owns the keys that no narrower tenant covers.
+ * Footprint: the space of a tenant's rows, old revisions included, plus the tombstones that deleting its keys would
+ * add (state/mvcc/footprint.h). So a delete never raises a footprint, and needs no check.
+ * Share: the part of the database that is set aside for a tenant. A tenant beyond its share "borrows".
+ * Mark: a threshold of database use, as a fraction of --quota-backend-bytes.
  *
- * Each tenant has a share of the database. A put is admitted if it leaves space for every other tenant to reach the
- * same fraction of its own share, or all of it. Space is the measured size of the database, so that an error in a
- * footprint can make the division unfair, but cannot raise NOSPACE.
+ * A put is admitted if it leaves space for every other tenant to reach the same fraction of its own share, or all of
+ * it. Used space is the measured size of the database, so that an error in a footprint can make the division unfair,
+ * but cannot raise NOSPACE.
  *
- * For example, two tenants have 1 MB each in a database of 64 MB, and so shares of 12 MB. One may write up to 44 MB:
- * the mark of 56 MB, less the other's share. The other can then still write 12 MB.
+ * For example, two tenants have quotas of 1 MB each in a database of 64 MB, and so shares of 12 MB. One may write up
+ * to 44 MB: the mark of 56 MB (28/32), less the other's share. The other can then still write 12 MB.
  *
- *   0 ........................ 14/16 ........ 15/16 ........ --quota-backend-bytes
+ *   0 ........................ 28/32 ........ 30/32 ........ --quota-backend-bytes
  *     shares and borrowed space |  writes in    | pages that commits
  *                               |  flight at    | copy, and differences
  *                               |  other members| between the members
- *
- * The promise to tenants (docs/operations/noisy-clients.md) allows for wasted pages. A leaf may be only a quarter full
- * (storage/bolt/bolt_spill.c), and then takes up to 3.5 times the footprint of its rows. Shares sum to 12/32, so a tenant
- * with nearly all of them can reach the mark of 30/32 at 30 / (12 * 3.5) = 0.71 of its share, and the others get only that
- * fraction of theirs. With quotas that sum to an eighth, a share is three times its quota, which leaves 2.1 times the quota.
- * The worst rows, those of just over half a page, need twice the quota. A quarter would leave 1.07, too little for most rows.
  *
  * Under a memory limit, the key index is divided too, because puts fail for all when it is full.
  *
@@ -33,14 +30,13 @@
 
 #include <inttypes.h>
 
-/* These marks are in 32nds of the database's quota. A put beyond the tenant's share stops at the first, and any put at
- * the last. The middle one is for space that a compaction has not freed yet. */
+/* The marks and the other fractions below are in 32nds. */
 #define MARK_PARTS 32
-#define MARK_BORROWED 28
-#define MARK_UNFREED 29
-#define MARK_OWN 30
-/* Free pages may be too scattered for a large value, so the file may exceed the quota (server_set_has_tenants()). It stops
- * here for writes that need adjacent pages. A small write fits any page. */
+#define MARK_BORROWED 28 /* the limit for a put beyond the tenant's share */
+#define MARK_UNFREED 29  /* for a put that is beyond it only until a compaction frees its pages */
+#define MARK_OWN 30      /* for a put within the share */
+/* Free pages may be too scattered for a large value, so the file may exceed the quota (server_set_has_tenants()).
+ * Once the file reaches this mark, writes above SMALL_BYTES_MAX are rejected. A smaller write fits any free page. */
 #define MARK_SCATTERED 60
 #define SMALL_BYTES_MAX 2048
 #define PAGE_BYTES 4096
@@ -50,8 +46,14 @@
 #define MEMORY_BORROWED 24
 /* Together the shares have at least this many 32nds, so that a small quota has space for history. */
 #define SHARES_MIN 12
-/* The promise to tenants holds while the quotas sum to at most this many 32nds. It affects only the metric and the
- * advice. */
+/* Each tenant is promised space for its quota (docs/operations/noisy-clients.md) while the quotas sum to at most
+ * this many 32nds. The constant affects only the metric etcdc_quota_overcommitted.
+ *
+ * The value allows for wasted pages. A leaf may be only a quarter full (storage/bolt/bolt_spill.c), and then takes
+ * up to 3.5 times the footprint of its rows. Shares sum to 12/32, so a tenant with nearly all of them can reach the
+ * mark of 30/32 at 30 / (12 * 3.5) = 0.71 of its share, and the others get only that fraction of theirs. With quotas
+ * that sum to an eighth, a share is three times its quota, which leaves 2.1 times the quota. The worst rows, those
+ * of just over half a page, need twice the quota. A sum of a quarter would leave 1.07, too little for most rows. */
 #define PROMISED_SUM 4
 /* If the quotas sum to more than half of the database, not all shares fit, and only this much is kept free for them. */
 #define SMALL_RESERVE 4
@@ -62,6 +64,7 @@
 /* Larger sizes are clamped, so that their sums cannot overflow. */
 #define BYTES_MAX (UINT64_C(1) << 50)
 
+/* What the puts of one write add to one tenant, in the file and in the key index. */
 struct share_part {
     struct share_part *next;
     struct loaded_rule *tenant; /* holds a reference */
@@ -85,7 +88,7 @@ static struct loaded_rule *tenant_of(struct loaded_rule *quota)
     return quota;
 }
 
-static uint64_t mark(const struct shares *shares, unsigned parts)
+static uint64_t mark_bytes(const struct shares *shares, unsigned parts)
 {
     return shares->capacity / MARK_PARTS * parts;
 }
@@ -95,8 +98,9 @@ static uint64_t max_bytes(const struct loaded_rule *tenant)
     return MIN(tenant->rule.max[RULE_MAX_BYTES], BYTES_MAX);
 }
 
-/* A share is half again its quota, because keys of ordinary sizes take up to that in pages and tombstones.
- * Memory is divided equally, but no tenant gets more of it than of the file, because it could not use that. */
+/* Sets each tenant's share in proportion to its quota, so that the shares sum to SHARES_MIN. A share is at least 1.5
+ * times its quota, because keys of ordinary sizes take up to that in pages and tombstones. Memory is divided
+ * equally, but no tenant gets more of it than of the file, because it could not use that. */
 void shares__divide(struct limit_state *state)
 {
     const struct rule_list *quotas = &state->of[RULE_QUOTA];
@@ -110,7 +114,7 @@ void shares__divide(struct limit_state *state)
         shares->tenant_count += is_tenant(quotas->items[i]);
         sum += is_tenant(quotas->items[i]) ? max_bytes(quotas->items[i]) : 0;
     }
-    double scale = (double)mark(shares, SHARES_MIN) / (double)(sum > 0 ? sum : 1);
+    double scale = (double)mark_bytes(shares, SHARES_MIN) / (double)(sum > 0 ? sum : 1);
     uint64_t memory_each = shares->memory / MARK_PARTS * MEMORY_SHARES /
                            (shares->tenant_count > 0 ? shares->tenant_count : 1);
     shares->is_overcommitted = sum > shares->capacity / (MARK_PARTS / PROMISED_SUM);
@@ -146,7 +150,8 @@ void shares__measure(struct limit_state *state)
     state->shares.measured_turnover = mvcc_footprint_turnover(state->machine->mvcc);
 }
 
-/* Returns false if no footprint can have changed by more than `tolerance`. */
+/* Measures the footprints again and returns true, unless at most `tolerance` bytes have been written or compacted
+ * since the last measurement. */
 static bool measure_if_stale(struct limit_state *state, uint64_t tolerance)
 {
     const struct mvcc *store = state->machine->mvcc;
@@ -158,8 +163,8 @@ static bool measure_if_stale(struct limit_state *state, uint64_t tolerance)
     return true;
 }
 
-/* Compaction lowers a footprint before it frees the pages. Meanwhile that space would count twice, as used and as
- * reserved, so the former footprints are kept. */
+/* Saves each footprint in `unfreed` when a compaction starts. Compaction lowers a footprint before it frees the
+ * pages, and meanwhile that space would count twice: as used, and as reserved for the tenant's unused share. */
 static void shares_on_compaction(void *ctx)
 {
     struct limit_state *state = ctx;
@@ -175,8 +180,9 @@ static void shares_on_compaction(void *ctx)
     state->shares.freed_at_commit = UINT64_MAX;
 }
 
-/* Returns true until the pages of the last compaction are free. */
-static bool is_compacting(struct limit_state *state, uint64_t commits)
+/* Advances freed_at_commit, and returns true until the pages of the last compaction are free. freed_at_commit is
+ * UINT64_MAX while rows are being removed, and then the commit count at which their pages are free. */
+static bool has_unfreed_pages(struct limit_state *state, uint64_t commits)
 {
     struct shares *shares = &state->shares;
     if (shares->freed_at_commit != UINT64_MAX &&
@@ -192,21 +198,24 @@ static bool is_compacting(struct limit_state *state, uint64_t commits)
 
 /* ---- admission ------------------------------------------------------------------------------- */
 
+/* The database's space as one write sees it, in bytes. */
 struct space {
-    uint64_t used;  /* with what is not committed yet, and this member's writes in flight */
-    uint64_t file;  /* the same with the free pages */
-    uint64_t error; /* by which `used` may be too low */
-    uint64_t added; /* by the write */
-    bool is_compacting;
+    uint64_t used; /* with what is not committed yet, and this member's writes in flight */
+    uint64_t file; /* the same with the free pages */
+    uint64_t max_underestimate; /* by which `used` may be too low */
+    uint64_t added;             /* by the write */
+    bool has_unfreed_pages;
 };
 
+/* Returns the space that counts against a share: its footprint and its writes in flight, or `unfreed` if larger. */
 static uint64_t taken_by(const struct share *share, bool with_unfreed)
 {
     uint64_t taken = footprint_total(share->footprint) + share->in_flight;
     return with_unfreed && share->unfreed > taken ? share->unfreed : taken;
 }
 
-/* Returns what must stay free for all tombstones, and for the others to fill `level` of their shares. */
+/* Returns the bytes that must stay free for all tombstones, and for each tenant but the writer to reach the fraction
+ * `level` (0 to 1) of its share. */
 static uint64_t reserve_for(const struct limit_state *state, const struct loaded_rule *writer,
                             double level, bool with_unfreed)
 {
@@ -215,34 +224,39 @@ static uint64_t reserve_for(const struct limit_state *state, const struct loaded
     uint64_t tombstones = 0;
     for (size_t i = 0; i < quotas->count; i++) {
         const struct share *share = &quotas->items[i]->quota.share;
-        uint64_t due = quotas->items[i] == writer ? 0 : (uint64_t)(level * (double)share->bytes);
-        budget_spend(&due, taken_by(share, with_unfreed));
-        unused += due;
+        uint64_t unused_share =
+            quotas->items[i] == writer ? 0 : (uint64_t)(level * (double)share->bytes);
+        budget_spend(&unused_share, taken_by(share, with_unfreed)); /* subtracts, but not below 0 */
+        unused += unused_share;
         tombstones += share->footprint.tombstones;
     }
     const struct shares *shares = &state->shares;
     return tombstones +
-           (shares->has_small_reserve ? MIN(unused, mark(shares, SMALL_RESERVE)) : unused);
+           (shares->has_small_reserve ? MIN(unused, mark_bytes(shares, SMALL_RESERVE)) : unused);
 }
 
+/* Returns true if the database has space for the write, judged for one of its tenants. */
 static bool part_fits(const struct limit_state *state, const struct share_part *part,
                       const struct space *space)
 {
     const struct shares *shares = &state->shares;
     const struct share *share = &part->tenant->quota.share;
     uint64_t used = space->used + space->added;
+    /* The tenant borrows: the others' whole shares must stay free. */
     if (taken_by(share, false) + part->bytes >= share->bytes) {
-        return used + space->error + reserve_for(state, part->tenant, 1, false) <=
-               mark(shares, MARK_BORROWED);
+        return used + space->max_underestimate + reserve_for(state, part->tenant, 1, false) <=
+               mark_bytes(shares, MARK_BORROWED);
     }
+    /* The tenant is within its share: the others must be able to reach the same fraction of theirs. The level
+     * reaches 1 only through space that a compaction has not freed yet. */
     double level =
-        (double)(taken_by(share, space->is_compacting) + part->bytes) / (double)share->bytes;
-    uint64_t reserve = reserve_for(state, part->tenant, MIN(level, 1), space->is_compacting);
-    return used + reserve <= mark(shares, level < 1 ? MARK_OWN : MARK_UNFREED);
+        (double)(taken_by(share, space->has_unfreed_pages) + part->bytes) / (double)share->bytes;
+    uint64_t reserve = reserve_for(state, part->tenant, MIN(level, 1), space->has_unfreed_pages);
+    return used + reserve <= mark_bytes(shares, level < 1 ? MARK_OWN : MARK_UNFREED);
 }
 
-/* A compaction frees only history. If the tenant is within its share, the others have taken more space than they are
- * charged for, and a defragmentation packs their pages. */
+/* Returns the remedy for the error message. A compaction frees only history. If the tenant is within its share, the
+ * others have taken more space than they are charged for, and a defragmentation packs their pages. */
 static const char *advice_for(const struct share_part *part)
 {
     const struct share *share = &part->tenant->quota.share;
@@ -254,7 +268,8 @@ static const char *advice_for(const struct share_part *part)
            "--quota-backend-bytes";
 }
 
-static void explain(const struct share_part *part, const struct space *space, struct errbuf *why)
+static void format_share_error(const struct share_part *part, const struct space *space,
+                               struct errbuf *why)
 {
     struct loaded_rule *tenant = part->tenant;
     (void)errf(why, ERR_NOSPACE,
@@ -266,7 +281,8 @@ static void explain(const struct share_part *part, const struct space *space, st
                advice_for(part));
 }
 
-/* A tenant may exceed its share of the key index while that leaves memory for the shares of all others. */
+/* Returns true if the key index has memory for the write. A tenant may exceed its share of the key index while that
+ * leaves memory for the shares of all others. */
 static bool memory_fits(const struct limit_state *state, const struct share_part *part)
 {
     const struct rule_list *quotas = &state->of[RULE_QUOTA];
@@ -289,12 +305,12 @@ static bool memory_fits(const struct limit_state *state, const struct share_part
 }
 
 /* Returns false, with the reason, if a part of a write must be rejected. */
-static bool judge_part(const struct limit_state *state, const struct share_part *part,
+static bool check_part(const struct limit_state *state, const struct share_part *part,
                        const struct space *space, struct errbuf *why)
 {
     struct loaded_rule *tenant = part->tenant;
     if (!part_fits(state, part, space)) {
-        explain(part, space, why);
+        format_share_error(part, space, why);
         return false;
     }
     if (!memory_fits(state, part)) {
@@ -316,17 +332,18 @@ static struct space space_for(struct limit_state *state, const struct share_writ
     const struct backend *backend = state->machine->backend;
     struct backend_stats stats;
     backend_stats(backend, &stats);
-    /* Each other member may have such a write in flight too, beyond what pacing allows for. */
+    /* Pacing lets one write of any size through, so each other member may have an equally large write in flight.
+     * Count the part beyond its two windows once per other member. */
     uint64_t oversize = write->bytes;
     budget_spend(&oversize, 2 * pacing__window(state));
     uint64_t uncommitted = backend_pending_footprint(backend) + state->shares.in_flight;
-    /* New rows of mixed lengths take up to twice their footprint, but waste at most a page each. A tenant that borrows
-     * allows for that, or it would take the others' shares. */
+    /* New rows of mixed lengths take up to twice their footprint, but waste at most a page each. That waste is
+     * max_underestimate, which a borrowing tenant must leave free, or it would take the others' shares. */
     return (struct space){.used = stats.size_live + uncommitted,
                           .file = stats.size + uncommitted,
-                          .error = MIN(uncommitted, stats.pending_ops * PAGE_BYTES),
+                          .max_underestimate = MIN(uncommitted, stats.pending_ops * PAGE_BYTES),
                           .added = write->bytes + oversize * pacing__other_members(state),
-                          .is_compacting = is_compacting(state, stats.commits)};
+                          .has_unfreed_pages = has_unfreed_pages(state, stats.commits)};
 }
 
 bool shares__admit(struct limit_state *state, const struct caller *caller,
@@ -337,8 +354,8 @@ bool shares__admit(struct limit_state *state, const struct caller *caller,
     }
     const struct space space = space_for(state, write);
     if (space.added > SMALL_BYTES_MAX &&
-        space.file + space.added > mark(&state->shares, MARK_SCATTERED)) {
-        rules__count_excess(write->parts->tenant, RULE_MAX_BYTES, caller);
+        space.file + space.added > mark_bytes(&state->shares, MARK_SCATTERED)) {
+        rules__count_exceeded(write->parts->tenant, RULE_MAX_BYTES, caller);
         (void)errf(
             why, ERR_NOSPACE,
             "etcdserver: quota exceeded: the database file has %" PRIu64
@@ -350,9 +367,10 @@ bool shares__admit(struct limit_state *state, const struct caller *caller,
     (void)measure_if_stale(state,
                            MIN(state->shares.capacity, state->shares.memory) / STALE_DIVISOR);
     for (const struct share_part *part = write->parts; part != NULL; part = part->next) {
-        if (!judge_part(state, part, &space, why) &&
-            !(measure_if_stale(state, 0) && judge_part(state, part, &space, why))) {
-            rules__count_excess(part->tenant, RULE_MAX_BYTES, caller);
+        /* Before rejecting, check again with exact footprints if the cached ones were stale. */
+        if (!check_part(state, part, &space, why) &&
+            !(measure_if_stale(state, 0) && check_part(state, part, &space, why))) {
+            rules__count_exceeded(part->tenant, RULE_MAX_BYTES, caller);
             return false;
         }
     }

@@ -1,16 +1,21 @@
-/* Watchers: their number, and the pace of their events.
+/* Applies limits to watch streams: counts their watchers, and throttles their events to the client's read rate.
  *
- * Events are charged as bytes read after they are sent. A stream whose client is in debt reports that it has no
- * room, so its watchers fall behind and catch up from history, exactly as with a slow socket.
+ * Events are charged as bytes read after they are sent. A client is "in debt" while the token bucket of one of its
+ * accounts (accounts.c) is exhausted. limit_stream_may_send() then returns false, so the stream's watchers fall
+ * behind and catch up from history, exactly as with a slow socket. The stream queues in that account's `waiters`.
  *
- * Streams and ranges share a bucket, and neither may starve the other. Streams are woken only when the bucket would
- * be half full, which leaves ranges a share. The stream that has waited longest then sends once in any case. */
+ * Streams and Range requests share a bucket, and neither may starve the other. The account's timer wakes the streams
+ * only when the bucket would be half full, which leaves tokens for ranges. The stream that has waited longest then
+ * gets may_send_once, and sends once even if ranges have emptied the bucket again.
+ *
+ * When the rules change, all streams become stale, and a task looks up their accounts again ("rematches" them). */
 #include "api/limits/limits_priv.h"
 
 /* Rematching this many streams takes about 0.3 ms. */
 #define REMATCHES_PER_TURN 1000
 
-static void count_watchers(struct limit_stream *stream, uint64_t watchers)
+/* Sets the stream's number of watchers, and updates the totals of its accounts. */
+static void set_watcher_count(struct limit_stream *stream, uint64_t watchers)
 {
     for (size_t i = 0; i < stream->match.count; i++) {
         struct limit_account *account = stream->match.accounts[i];
@@ -19,22 +24,24 @@ static void count_watchers(struct limit_stream *stream, uint64_t watchers)
     stream->watchers = watchers;
 }
 
-/* Replaces the accounts of the stream by those of `match`. */
+/* Replaces the accounts of the stream by those of `match`, and moves its watcher count to them. A blocked stream is
+ * woken, so that it checks the new accounts. */
 static void rebind(struct limit_stream *stream, struct limit_match *match)
 {
     uint64_t watchers = stream->watchers;
     bool is_waiting = !list_empty(&stream->wait_link);
     list_del(&stream->wait_link);
     accounts__retain(match);
-    count_watchers(stream, 0);
+    set_watcher_count(stream, 0);
     accounts__release(&stream->match);
     stream->match = *match;
-    count_watchers(stream, watchers);
+    set_watcher_count(stream, watchers);
     if (is_waiting) {
         stream->wake(stream);
     }
 }
 
+/* Binds the stream to the accounts of the current rules, and takes it off the stale list. */
 static void rematch(struct limit_stream *stream)
 {
     struct limit_match match = {0};
@@ -96,21 +103,21 @@ bool limit_stream_admit(struct limit_stream *stream, struct limits *limits,
         return true;
     }
     const struct demand demand = {.bounds = RULE_BIT(RULE_WATCHERS) | RULE_BIT(RULE_CONNECTIONS)};
-    struct limit_waiter unused = {0}; /* Counts never delay. */
+    struct limit_waiter unused = {0}; /* A count limit admits or rejects, but never delays. */
     rematch(stream);
-    return waits__judge(limits->state, caller, &demand, &unused, why) == LIMIT_ADMITTED;
+    return waits__admit(limits->state, caller, &demand, &unused, why) == LIMIT_ADMITTED;
 }
 
 void limit_stream_add_watcher(struct limit_stream *stream)
 {
     ASSERT(stream->state != NULL);
-    count_watchers(stream, stream->watchers + 1);
+    set_watcher_count(stream, stream->watchers + 1);
 }
 
 void limit_stream_remove_watcher(struct limit_stream *stream)
 {
     ASSERT(stream->watchers > 0);
-    count_watchers(stream, stream->watchers - 1);
+    set_watcher_count(stream, stream->watchers - 1);
 }
 
 void limit_stream_end(struct limit_stream *stream)
@@ -118,7 +125,7 @@ void limit_stream_end(struct limit_stream *stream)
     if (stream->state != NULL) {
         list_del(&stream->link);
         list_del(&stream->wait_link);
-        count_watchers(stream, 0);
+        set_watcher_count(stream, 0);
         accounts__release(&stream->match);
         stream->state = NULL;
     }
@@ -126,10 +133,10 @@ void limit_stream_end(struct limit_stream *stream)
 
 /* ---- pacing ---------------------------------------------------------------------------------- */
 
-static bool is_in_debt(const struct limit_match *match, size_t at)
+static bool is_in_debt(const struct limit_match *match, size_t index)
 {
-    return (match->bounds[at] & RULE_BIT(RULE_READ_BYTES)) != 0 &&
-           accounts__balance(match->accounts[at], RULE_READ_BYTES) < 1;
+    return (match->bounds[index] & RULE_BIT(RULE_READ_BYTES)) != 0 &&
+           accounts__balance(match->accounts[index], RULE_READ_BYTES) < 1;
 }
 
 /* Returns the time until the bucket is half full. */
@@ -148,7 +155,8 @@ static void schedule_wake(struct limit_account *account)
                 loop_now(loop) + (uint64_t)(wait_seconds(account) * (double)NS_PER_SEC));
 }
 
-/* A woken stream keeps its place in the queue until it has sent, so every stream reaches the front. */
+/* Wakes all streams that wait for the account, and lets the first one send once. The others keep their places in the
+ * queue until they have sent, so every stream reaches the front. */
 void streams__wake_waiters(struct timer *timer)
 {
     struct limit_account *account = CONTAINER_OF(timer, struct limit_account, wake);
@@ -158,7 +166,7 @@ void streams__wake_waiters(struct timer *timer)
     }
     struct list *first = list_pop(&account->waiters);
     if (first != NULL) {
-        CONTAINER_OF(first, struct limit_stream, wait_link)->has_pass = true;
+        CONTAINER_OF(first, struct limit_stream, wait_link)->may_send_once = true;
     }
     if (!list_empty(&account->waiters)) {
         schedule_wake(account);
@@ -167,8 +175,9 @@ void streams__wake_waiters(struct timer *timer)
 
 bool limit_stream__may_send(struct limit_stream *stream)
 {
+    /* Find the enforced account whose debt takes longest to repay. */
     struct limit_account *slowest = NULL;
-    for (size_t i = 0; i < stream->match.count && !stream->has_pass; i++) {
+    for (size_t i = 0; i < stream->match.count && !stream->may_send_once; i++) {
         struct limit_account *account = stream->match.accounts[i];
         if (!account->rule->rule.is_report_only && is_in_debt(&stream->match, i) &&
             (slowest == NULL || wait_seconds(account) > wait_seconds(slowest))) {
@@ -178,10 +187,11 @@ bool limit_stream__may_send(struct limit_stream *stream)
     if (slowest == NULL) {
         return true;
     }
+    /* If the stream was not blocked before, count that and queue it. */
     if (list_empty(&stream->wait_link)) {
-        rules__count_excess(slowest->rule, RULE_READ_BYTES, &stream->caller);
+        rules__count_exceeded(slowest->rule, RULE_READ_BYTES, &stream->caller);
         if (stream->wake != NULL) {
-            stream->waits_for = slowest;
+            stream->blocking_account = slowest;
             list_add_tail(&slowest->waiters, &stream->wait_link);
         }
     }
@@ -193,24 +203,25 @@ bool limit_stream__may_send(struct limit_stream *stream)
 
 void limit_stream__charge(struct limit_stream *stream, uint64_t bytes)
 {
+    /* Charge a copy of the match, without the report-only accounts that are exceeded: those are only counted. */
     struct limit_match match = stream->match;
     for (size_t i = 0; i < match.count; i++) {
         struct loaded_rule *rule = match.accounts[i]->rule;
         if (rule->rule.is_report_only && is_in_debt(&match, i)) {
-            rules__count_excess(rule, RULE_READ_BYTES, &stream->caller);
+            rules__count_exceeded(rule, RULE_READ_BYTES, &stream->caller);
             match.bounds[i] = 0;
         }
     }
     accounts__charge_read(&match, (double)bytes);
-    if (!list_empty(&stream->wait_link)) { /* Its other watchers may still be blocked. */
+    if (!list_empty(&stream->wait_link)) { /* Requeue it last; other watchers may be blocked. */
         list_del(&stream->wait_link);
-        list_add_tail(&stream->waits_for->waiters, &stream->wait_link);
+        list_add_tail(&stream->blocking_account->waiters, &stream->wait_link);
     }
-    /* The next pass must wait for the debt that this one has added. */
-    for (size_t i = 0; i < match.count && stream->has_pass; i++) {
+    /* After a send despite a debt, postpone the next wake-up until the added debt is repaid too. */
+    for (size_t i = 0; i < match.count && stream->may_send_once; i++) {
         if (timer_running(&match.accounts[i]->wake)) {
             schedule_wake(match.accounts[i]);
         }
     }
-    stream->has_pass = false;
+    stream->may_send_once = false;
 }

@@ -1,25 +1,34 @@
-/* Requests that wait for their client's allowance.
+/* Delays requests that exceed a rate limit, and releases them when their client's token buckets allow.
  *
  * A request is charged when it arrives, and is due when the debt before it has been repaid. At 10 requests per
  * second, a burst of 13 is served as 10 immediately, and one each after 0.1, 0.2 and 0.3 s. The delay is therefore
- * known on arrival: a request that would miss its deadline is rejected immediately, with a definite outcome.
+ * known on arrival: a request that would miss its deadline is rejected immediately, with a definite outcome. A
+ * request's "plan" (accounts.c) lists the accounts that it is charged to and the delay of each; plan.slowest is the
+ * longest delay, and its `rule` is NULL if there is none.
  *
- * Writes can depend on different buckets, and a refund shortens only the delays of later arrivals. So the waiting
- * writes of one user on one connection also form a lane, which they leave in order.
+ * A "lane" is a FIFO queue of waits, identified by a hash. There are two kinds:
+ *   - The writes of one user on one connection. Due times alone would reorder them, because writes can depend on
+ *     different buckets, and a refund shortens only the delays of later arrivals.
+ *   - The new watchers of the same accounts. Each is charged only when it becomes the first. A watcher may wait for
+ *     any time, so charging it on arrival would let the debt grow until every request is rejected.
  *
- * A new watcher may wait for any time, so charging it on arrival would let the debt grow until every request is
- * rejected. The watchers of the same accounts form a lane too, and each is charged when it becomes the first.
+ * The life of a wait:
+ *   1. waits__admit() creates it, and starts its timer.
+ *   2. When the timer has fired and it is first in its lane, it enters ready_waits.
+ *   3. waits_step() frees it and calls the waiter's done().
+ * A change of the rules moves all waits to stale_waits, and replan() plans each again.
  *
  * The server does not know of a waiting request, so no timeout or stall detector sees the delay. */
 #include "api/limits/limits_priv.h"
 
 #include "base/digest.h"
 
-/* Beyond these bounds a request is rejected. An account's bound holds about 2,000 small requests, and always one of
- * any size. */
+/* The memory that delayed requests may hold, per account and per member. Beyond it a request is rejected. An
+ * account's bound holds about 2,000 small requests, and always one of any size. */
 #define ACCOUNT_BYTES_MAX ((uint64_t)8 * 1024 * 1024)
 #define MEMBER_BYTES_MAX ((uint64_t)64 * 1024 * 1024)
-/* One event-loop iteration judges or releases at most this many requests, or one more than fit these bytes. */
+/* One event-loop iteration replans or releases at most this many requests, and stops once it has released this many
+ * bytes. */
 #define STEP_WAITS_MAX 256
 #define STEP_BYTES_MAX ((uint64_t)1024 * 1024)
 
@@ -31,11 +40,11 @@ struct limit_wait {
     struct demand demand;
     struct limit_plan plan; /* holds references */
     mono_ns latest;
-    bool is_charged;
-    uint64_t lane;      /* 0: none */
-    struct timer timer; /* runs until its own accounts allow it */
-    struct list link;   /* in state->waits or state->stale_waits */
-    struct list ready_link;
+    bool is_charged;        /* false only for a watcher that has not been first in its lane yet */
+    uint64_t lane;          /* the hash of its lane; 0: none */
+    struct timer timer;     /* runs until its own accounts allow it */
+    struct list link;       /* in state->waits or state->stale_waits */
+    struct list ready_link; /* in state->ready_waits, or in no list */
     /* Its neighbors in its lane. The last of a lane is in state->lanes. */
     struct limit_wait *earlier;
     struct limit_wait *later;
@@ -44,6 +53,7 @@ struct limit_wait {
 
 /* ---- lanes ----------------------------------------------------------------------------------- */
 
+/* Returns the hash of the request's lane, or 0 if it needs none. */
 static uint64_t lane_of(const struct limit_state *state, const struct caller *caller,
                         const struct demand *demand, const struct limit_match *match)
 {
@@ -70,7 +80,8 @@ static struct limit_wait *lane_last(const struct limit_state *state, uint64_t la
     return node == NULL ? NULL : CONTAINER_OF(node, struct limit_wait, node);
 }
 
-static void note_if_ready(struct limit_wait *wait)
+/* Queues the wait for release if it is due and first in its lane. */
+static void enqueue_if_ready(struct limit_wait *wait)
 {
     if (wait->earlier == NULL && !timer_running(&wait->timer)) {
         list_add_tail(&wait->state->ready_waits, &wait->ready_link);
@@ -94,7 +105,7 @@ static void lane_leave(struct limit_wait *wait)
     }
     if (wait->later != NULL) {
         wait->later->earlier = wait->earlier;
-        note_if_ready(wait->later);
+        enqueue_if_ready(wait->later);
         return;
     }
     map_remove(&wait->state->lanes, &wait->node);
@@ -105,14 +116,16 @@ static void lane_leave(struct limit_wait *wait)
 
 /* ---- one wait -------------------------------------------------------------------------------- */
 
-/* A third of the time before the deadline is left for serving the request. Otherwise a client that keeps its queue
- * full would see its writes time out with unknown outcomes. */
+/* Returns the time by which the request must be released. A third of the time before the deadline is left for
+ * serving the request. Otherwise a client that keeps its queue full would see its writes time out with unknown
+ * outcomes. */
 static mono_ns latest_start(const struct caller *caller, const struct demand *demand, mono_ns now)
 {
     uint64_t usable_ns = caller->deadline > now ? (caller->deadline - now) / 3 * 2 : 0;
     return now + MIN(usable_ns, demand->delay_max_ns);
 }
 
+/* Extends the plan's delay to that of its predecessor in the lane, which may be NULL. */
 static void follow_lane(struct limit_plan *plan, const struct limit_wait *earlier)
 {
     if (earlier != NULL &&
@@ -121,8 +134,10 @@ static void follow_lane(struct limit_plan *plan, const struct limit_wait *earlie
     }
 }
 
-/* A write that only follows its lane, such as a revoke, is bounded by the account that delays the lane. */
-static bool has_room(const struct limit_state *state, const struct limit_plan *plan, uint64_t bytes)
+/* Returns true if `bytes` more of delayed requests fit the memory bounds. A write without bounds of its own, such as
+ * a revoke that only waits in its lane, counts against the account that delays the lane. */
+static bool has_memory_for(const struct limit_state *state, const struct limit_plan *plan,
+                           uint64_t bytes)
 {
     const struct limit_match *match = &plan->match;
     for (size_t i = 0; i < match->count && bytes > 0; i++) {
@@ -136,6 +151,8 @@ static bool has_room(const struct limit_state *state, const struct limit_plan *p
     return state->waiting_bytes + bytes <= MEMBER_BYTES_MAX;
 }
 
+/* Stores the plan in the wait, with references, counts the wait's memory in its accounts, and starts its timer.
+ * During shutdown the wait is due immediately. */
 static void adopt_plan(struct limit_wait *wait, const struct limit_plan *plan)
 {
     struct limit_state *state = wait->state;
@@ -164,7 +181,7 @@ static void release_plan(struct limit_plan *plan, const struct demand *demand)
 
 static void wait_on_due(struct timer *timer)
 {
-    note_if_ready(CONTAINER_OF(timer, struct limit_wait, timer));
+    enqueue_if_ready(CONTAINER_OF(timer, struct limit_wait, timer));
 }
 
 static void wait_free(struct limit_wait *wait)
@@ -179,13 +196,13 @@ static void wait_free(struct limit_wait *wait)
     release_plan(&wait->plan, &wait->demand);
     state->waiting_bytes -= wait->demand.held_bytes;
     metric_set(state->waiting_gauge, (double)--state->wait_count);
-    rules__note_activity(state);
+    rules__update_is_active(state);
     wait->waiter->wait = NULL;
     mem_free(wait);
 }
 
-/* Passes the accounts that have paid for an estimate to the waiter, which corrects it. */
-static void hand_over(struct limit_waiter *waiter, const struct limit_match *match)
+/* Passes the charged accounts to the waiter, so that it can correct the estimate of bytes read later. */
+static void report_payers(struct limit_waiter *waiter, const struct limit_match *match)
 {
     if (waiter->payers != NULL) {
         *waiter->payers = *match;
@@ -205,7 +222,7 @@ bool waits__rejects(struct limit_state *state, const struct caller *caller,
     return true;
 }
 
-enum limit_verdict waits__judge(struct limit_state *state, const struct caller *caller,
+enum limit_verdict waits__admit(struct limit_state *state, const struct caller *caller,
                                 const struct demand *demand, struct limit_waiter *waiter,
                                 struct errbuf *why)
 {
@@ -216,8 +233,9 @@ enum limit_verdict waits__judge(struct limit_state *state, const struct caller *
     uint64_t lane = lane_of(state, caller, demand, &plan.match);
     struct limit_wait *earlier = lane != 0 ? lane_last(state, lane) : NULL;
     follow_lane(&plan, earlier);
+    /* Reject a delayed request that would start too late, or for which no memory is left. */
     if (plan.slowest.rule != NULL &&
-        (plan.slowest.due > latest || !has_room(state, &plan, demand->held_bytes))) {
+        (plan.slowest.due > latest || !has_memory_for(state, &plan, demand->held_bytes))) {
         if (demand->bounds == 0) {
             return LIMIT_ADMITTED; /* The release of a lock overtakes its lane rather than fail. */
         }
@@ -229,7 +247,7 @@ enum limit_verdict waits__judge(struct limit_state *state, const struct caller *
         accounts__charge(&plan, caller, demand);
     }
     if (plan.slowest.rule == NULL) {
-        hand_over(waiter, &plan.match);
+        report_payers(waiter, &plan.match);
         return LIMIT_ADMITTED;
     }
     struct limit_wait *wait = NEW(struct limit_wait);
@@ -241,6 +259,7 @@ enum limit_verdict waits__judge(struct limit_state *state, const struct caller *
                                 .is_charged = is_charged,
                                 .lane = lane,
                                 .earlier = earlier};
+    /* A new plan must not count it in report-only rules again. */
     wait->demand.skips_reports = true;
     timer_init(&wait->timer, wait_on_due);
     list_init(&wait->link);
@@ -268,19 +287,22 @@ void limit_waiter_cancel(struct limit_waiter *waiter)
 
 /* ---- all waits ------------------------------------------------------------------------------- */
 
-static void judge_again(struct limit_wait *wait)
+/* Plans a wait again, after a change of the rules or when an uncharged watcher becomes first in its lane. Charges
+ * the accounts that it has not paid yet, or rejects it if it would now start too late. */
+static void replan(struct limit_wait *wait)
 {
     struct limit_plan old = wait->plan;
     struct limit_plan plan;
     mono_ns now = loop_now(wait->state->loop);
     accounts__plan(wait->state, &wait->caller, &wait->demand, wait->is_charged ? &old : NULL,
                    &plan);
-    if (plan.slowest.rule ==
-        NULL) { /* Writes that join its lane meanwhile are counted under its old rule. */
+    /* If nothing delays it any more, it is due now. It keeps its old rule, for the writes that join its lane. */
+    if (plan.slowest.rule == NULL) {
         plan.slowest = old.slowest;
         plan.slowest.due = now;
     }
     follow_lane(&plan, wait->earlier);
+    /* A request without bounds, such as the release of a lock, is never rejected. */
     if (plan.slowest.due > wait->latest && plan.slowest.due > now && wait->demand.bounds != 0) {
         struct limit_waiter *waiter = wait->waiter;
         struct errbuf why;
@@ -297,6 +319,7 @@ static void judge_again(struct limit_wait *wait)
     release_plan(&old, &wait->demand);
 }
 
+/* Replans the stale waits, and then releases the ready ones, within the budget of one event-loop iteration. */
 static void waits_step(struct task *task)
 {
     struct limit_state *state = CONTAINER_OF(task, struct limit_state, wait_step);
@@ -304,7 +327,7 @@ static void waits_step(struct task *task)
     (void)rules__refresh(state);
     for (size_t i = 0; i < STEP_WAITS_MAX && bytes < STEP_BYTES_MAX; i++) {
         if (!list_empty(&state->stale_waits)) {
-            judge_again(CONTAINER_OF(list_pop(&state->stale_waits), struct limit_wait, link));
+            replan(CONTAINER_OF(list_pop(&state->stale_waits), struct limit_wait, link));
             continue;
         }
         if (list_empty(&state->ready_waits)) {
@@ -314,12 +337,12 @@ static void waits_step(struct task *task)
             CONTAINER_OF(list_pop(&state->ready_waits), struct limit_wait, ready_link);
         if (!wait->is_charged) {
             list_del(&wait->link);
-            judge_again(wait);
+            replan(wait);
             continue;
         }
         struct limit_waiter *waiter = wait->waiter;
         bytes += wait->demand.held_bytes;
-        hand_over(waiter, &wait->plan.match);
+        report_payers(waiter, &wait->plan.match);
         wait_free(wait);
         waiter->done(waiter, NULL);
     }
@@ -348,7 +371,8 @@ void waits__fini(struct limit_state *state)
 void waits__rules_changed(struct limit_state *state)
 {
     if (state->wait_count > 0) {
-        /* The waits that are still stale from the last change arrived after those that were judged again. */
+        /* Move all waits to stale_waits, in order of arrival: those that are still stale from the last change
+         * arrived after the replanned ones. */
         list_splice(&state->waits, &state->stale_waits);
         list_splice(&state->stale_waits, &state->waits);
         loop_task_add(state->loop, LOOP_INPUT, &state->wait_step);

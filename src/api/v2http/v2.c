@@ -18,10 +18,10 @@ Etcdserverpb__Request v2__new_message(void)
 
 bool v2__allows(const struct web *web, struct http_request *request, const char *methods)
 {
-    struct slice left = slice_str(methods);
-    while (left.len > 0) {
+    struct slice rest = slice_str(methods);
+    while (rest.len > 0) {
         struct slice method;
-        left = slice_split(left, ',', &method);
+        rest = slice_split(rest, ',', &method);
         if (slice_eq(method, http_method(request))) {
             return true;
         }
@@ -81,7 +81,7 @@ void v2__reply_message(const struct web *web, struct http_request *request, unsi
     buf_fini(&text);
 }
 
-/* The v2 client shows an error only if it has this form. */
+/* Uses the error format of /v2/keys, because the v2 client displays no other. */
 void v2__reply_limited(const struct web *web, struct http_request *request, const char *why)
 {
     struct buf text = {0};

@@ -5,7 +5,10 @@
  * counts as a read in the store's statistics.
  *
  * A client sends its name and password with every request. bcrypt takes 45 ms of CPU time, so passwords are compared
- * on the pool, and correct ones are cached. */
+ * on the pool, and correct ones are cached.
+ *
+ * v2_access_check() takes the identity from the first of: Basic credentials; a client certificate that names a user;
+ * the role guest. A request without a key (access->key.data == NULL) is administrative, and needs the role root. */
 #include "api/v2http/v2_priv.h"
 
 #include "base/digest.h"
@@ -22,9 +25,10 @@ bool v2_auth_is_enabled(const struct web *web)
            slice_eq_str(value, "true");
 }
 
-/* Returns the stored JSON record of a user or role, or NULL if there is none. */
-static const struct json *read_resource(struct v2_access *access, const char *directory,
-                                        struct slice name)
+/* Returns the stored JSON record of a user or role, or NULL if there is none. During v2_access_still_allows() it
+ * uses scratch memory, and does not count the read in the statistics. */
+static const struct json *read_record(struct v2_access *access, const char *directory,
+                                      struct slice name)
 {
     struct v2store *store = server_v2store(access->web->api->server);
     bool is_recheck = access->recheck != NULL;
@@ -42,7 +46,7 @@ static const struct json *read_resource(struct v2_access *access, const char *di
 
 /* ---- roles ----------------------------------------------------------------------------------- */
 
-/* A pattern is an exact key, or a prefix followed by '*'. */
+/* A pattern is an exact key, or a prefix followed by '*'. A recursive request needs a prefix. */
 static bool pattern_matches(struct slice pattern, struct slice key, bool is_recursive)
 {
     if (pattern.len == 0) {
@@ -62,7 +66,7 @@ static bool role_allows(struct v2_access *access, struct slice name, bool is_rec
     if (slice_eq_str(name, ROOT)) {
         return true;
     }
-    const struct json *role = read_resource(access, "/2/roles/", name);
+    const struct json *role = read_record(access, "/2/roles/", name);
     const struct json *kv = json_get(json_get(role, "permissions"), "kv");
     const struct json *patterns = json_get(kv, is_read ? "read" : "write");
     if (patterns == NULL || patterns->kind != JSON_ARRAY) {
@@ -77,12 +81,13 @@ static bool role_allows(struct v2_access *access, struct slice name, bool is_rec
     return false;
 }
 
-/* Compatibility: the user root has the role root, regardless of its record. */
-static bool user_may(struct v2_access *access, const struct json *user)
+/* Returns true if one of the user's roles allows the request. Compatibility: the user root has the role root,
+ * regardless of its record. */
+static bool user_is_allowed(struct v2_access *access, const struct json *user)
 {
     struct slice name = json_string_or(json_get(user, "user"), SLICE_EMPTY);
     const struct json *roles = json_get(user, "roles");
-    bool wants_root = access->key.data == NULL;
+    bool needs_root = access->key.data == NULL;
     if (slice_eq_str(name, ROOT)) {
         return true;
     }
@@ -90,8 +95,9 @@ static bool user_may(struct v2_access *access, const struct json *user)
         return false;
     }
     for (const struct json *role = roles->children.first; role != NULL; role = role->next) {
-        struct slice of = json_string_or(role, SLICE_EMPTY);
-        if (wants_root ? slice_eq_str(of, ROOT) : role_allows(access, of, access->is_recursive)) {
+        struct slice role_name = json_string_or(role, SLICE_EMPTY);
+        if (needs_root ? slice_eq_str(role_name, ROOT)
+                       : role_allows(access, role_name, access->is_recursive)) {
             return true;
         }
     }
@@ -104,21 +110,22 @@ static bool user_may(struct v2_access *access, const struct json *user)
 static void finish_check(struct v2_access *access)
 {
     const struct json *user =
-        access->is_authenticated ? read_resource(access, "/2/users/", access->user) : NULL;
+        access->is_authenticated ? read_record(access, "/2/users/", access->user) : NULL;
     if (user != NULL) {
+        /* Attribute the connection's load to this user in the statistics. */
         usage_meter_identify(&http_request_origin(access->http)->meter, access->user);
     }
-    access->done(access, user != NULL && user_may(access, user));
+    access->done(access, user != NULL && user_is_allowed(access, user));
 }
 
-static void on_run(struct password_turn *turn)
+static void compare_password(struct password_turn *turn)
 {
     struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
     access->is_authenticated = password_matches(access->password, access->hashed);
 }
 
 /* Skips the hash if another request has verified the same password meanwhile. */
-static bool is_settled(struct password_turn *turn)
+static bool finish_if_no_hash_needed(struct password_turn *turn)
 {
     struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
     access->is_authenticated = api__password_is_known(access->web->api, access->digest);
@@ -128,7 +135,7 @@ static bool is_settled(struct password_turn *turn)
     return access->is_authenticated;
 }
 
-static void on_done(struct password_turn *turn)
+static void on_password_compared(struct password_turn *turn)
 {
     struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
     if (access->is_authenticated) {
@@ -145,6 +152,7 @@ static bool read_basic(struct v2_access *access, struct slice field)
     struct buf pair = {0};
     bool is_basic = field.len >= sizeof(scheme) - 1;
     for (size_t i = 0; is_basic && i < sizeof(scheme) - 1; i++) {
+        /* Compare case-insensitively: 0x20 lowercases a letter. */
         is_basic = (field.data[i] | (field.data[i] == ' ' ? 0 : 0x20)) == scheme[i];
     }
     if (!is_basic || base64_decode(slice_skip(field, sizeof(scheme) - 1), &pair) != ERR_OK ||
@@ -165,7 +173,7 @@ static bool read_basic(struct v2_access *access, struct slice field)
 static void check_password(struct v2_access *access)
 {
     struct api *api = access->web->api;
-    const struct json *user = read_resource(access, "/2/users/", access->user);
+    const struct json *user = read_record(access, "/2/users/", access->user);
     struct slice hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
     /* The hash is copied, because the JSON may point into the store, which can change during a watch. */
     access->hashed =
@@ -180,22 +188,25 @@ static void check_password(struct v2_access *access)
         finish_check(access);
         return;
     }
-    access->turn = (struct password_turn){.run = on_run,
-                                          .done = on_done,
-                                          .is_settled = is_settled,
+    access->turn = (struct password_turn){.run = compare_password,
+                                          .done = on_password_compared,
+                                          .finish_if_no_hash_needed = finish_if_no_hash_needed,
                                           .is_admin = slice_eq_str(access->user, ROOT),
                                           .user = http_origin_client_of(access->user),
                                           .host = http_request_origin(access->http)->client};
+    /* The queue groups equal passwords by the start of their digest. */
     memcpy(&access->turn.password, access->digest, sizeof(access->turn.password));
     bool is_taken = password_turn_take(api->password_turns, &access->turn);
     ASSERT(is_taken); /* turn.bytes is 0: the HTTP server accounts for the memory */
 }
 
+/* Returns true if the client has no certificate, and only --client-cert-optional has let it connect. */
 static bool needs_password(const struct v2_access *access)
 {
     return api__needs_password(access->web->api, http_request_origin(access->http));
 }
 
+/* Like v2_auth_is_enabled(), but the read does not count in the store's statistics. */
 bool web__v2_has_auth(const struct web *web)
 {
     struct slice enabled;
@@ -203,7 +214,7 @@ bool web__v2_has_auth(const struct web *web)
            slice_eq_str(enabled, "true");
 }
 
-static bool may_as_guest(struct v2_access *access)
+static bool guest_is_allowed(struct v2_access *access)
 {
     return access->key.data != NULL && !needs_password(access) &&
            role_allows(access, SLICE(GUEST), false);
@@ -229,22 +240,23 @@ void v2_access_check(struct v2_access *access)
     if (web->api->config->client_tls.client_cert_auth) {
         access->user = http_common_name(access->http);
         access->is_authenticated = access->user.len > 0;
-        if (read_resource(access, "/2/users/", access->user) != NULL) {
+        if (read_record(access, "/2/users/", access->user) != NULL) {
             finish_check(access);
             return;
         }
     }
     access->is_authenticated = false;
-    access->done(access, may_as_guest(access));
+    access->done(access, guest_is_allowed(access));
 }
 
-/* A changed password counts as another user: the old one may have been deleted and created again. */
-static bool user_still_may(struct v2_access *access)
+/* Checks the user's permission again. It fails if the password has changed, because the user may have been deleted
+ * and created again. */
+static bool user_is_still_allowed(struct v2_access *access)
 {
-    const struct json *user = read_resource(access, "/2/users/", access->user);
+    const struct json *user = read_record(access, "/2/users/", access->user);
     struct slice hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
     return user != NULL && (access->password == NULL || slice_eq(hashed, access->hashed)) &&
-           user_may(access, user);
+           user_is_allowed(access, user);
 }
 
 bool v2_access_still_allows(struct v2_access *access)
@@ -255,14 +267,15 @@ bool v2_access_still_allows(struct v2_access *access)
     }
     arena_init(&arena);
     access->recheck = &arena;
-    bool is_allowed = access->is_authenticated ? user_still_may(access) : may_as_guest(access);
+    bool is_allowed =
+        access->is_authenticated ? user_is_still_allowed(access) : guest_is_allowed(access);
     access->recheck = NULL;
     arena_fini(&arena);
     return is_allowed;
 }
 
-/* A v2 request states no deadline. This one allows a delay of a second: clients soon repeat a request at another
- * member, and the TTL of a key runs from the request's arrival. */
+/* A v2 request has no deadline, so rate limits assume this one, of which a delay may take two thirds. It is short
+ * because clients soon repeat a request at another member, and the TTL of a key runs from the request's arrival. */
 #define ASSUMED_TIMEOUT_NS (1500 * NS_PER_MS)
 
 struct caller v2_access_caller(const struct v2_access *access)

@@ -1,4 +1,6 @@
-/* /v2/members, /v2/machines and /v2/stats. */
+/* The administrative paths of the v2 API: /v2/members, /v2/machines and /v2/stats. Reads need no credentials, and
+ * are served from local state. A membership change needs the v2 role root, and is submitted as the equivalent v3
+ * request. */
 #include "api/v2http/v2_priv.h"
 
 #include "base/text/gotime.h"
@@ -94,7 +96,7 @@ static void reply_added(struct members_call *call)
 }
 
 /* Compatibility: a member that was removed earlier gets 410 instead of 404. */
-static void reply_unknown(struct members_call *call)
+static void reply_member_not_found(struct members_call *call)
 {
     bool was_removed = member_set_is_removed(server_members(call->web->api->server), call->id);
     v2__reply_message(call->web, call->http, was_removed ? 410 : 404, false,
@@ -114,7 +116,7 @@ static void on_changed(struct server_request *request)
     } else if (request->status == STATUS_OK) {
         web__reply_fields(call->web, call->http, 204, &field, 1, SLICE_EMPTY);
     } else if (request->status == STATUS_MEMBER_NOT_FOUND) {
-        reply_unknown(call);
+        reply_member_not_found(call);
     } else if (request->status == STATUS_PEER_URL_EXISTS) {
         v2__reply_message(call->web, call->http, 409, false, "membership: peerURL exists");
     } else if (request->status == STATUS_MEMBER_EXISTS) {
@@ -128,8 +130,8 @@ static void on_changed(struct server_request *request)
     }
 }
 
-/* The membership is protected by v3 authentication, and a v2 request has no v3 user, whatever its v2
- * credentials are. So it is rejected while v3 authentication is enabled, as in upstream 3.5. */
+/* Submits the change without a user: v3 authentication protects the membership, and v2 credentials name no v3 user.
+ * So the change is rejected while v3 authentication is enabled, as in upstream 3.5. */
 static void submit(struct members_call *call, enum request_kind kind, const void *message)
 {
     call->request = (struct server_request){
@@ -145,7 +147,7 @@ static void submit(struct members_call *call, enum request_kind kind, const void
 }
 
 /* Returns true if the media type, without its parameters, is exactly application/json. Otherwise responds with 415. */
-static bool is_json(struct members_call *call)
+static bool require_json(struct members_call *call)
 {
     struct slice type = SLICE_EMPTY;
     http_header(call->http, "Content-Type", &type);
@@ -169,7 +171,7 @@ static bool read_urls(struct members_call *call, char ***urls_out, size_t *count
     struct errbuf why = {""};
     struct url_list urls = {0};
     struct buf joined = {0};
-    if (!is_json(call)) {
+    if (!require_json(call)) {
         return false;
     }
     enum err err = json_parse(arena, http_body(call->http), &json, &why);
@@ -198,6 +200,7 @@ static bool read_urls(struct members_call *call, char ***urls_out, size_t *count
     return true;
 }
 
+/* Parses the hexadecimal member ID of the path into call->id. Otherwise responds with an error and returns false. */
 static bool read_id(struct members_call *call)
 {
     if (call->name.len == 0) {
@@ -265,7 +268,7 @@ void v2__members(const struct web *web, struct http_request *request, struct sli
     }
 }
 
-static int by_text(const void *a, const void *b)
+static int compare_strings(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
@@ -282,12 +285,12 @@ void v2__machines(const struct web *web, struct http_request *request)
     const char **urls = arena_alloc(
         http_arena(request), (member_set_count(set) * MEMBER_URLS_MAX + 1) * sizeof(urls[0]));
     for (size_t i = 0; i < member_set_count(set); i++) {
-        const struct member_urls *own = &member_set_at(set, i)->client_urls;
-        for (size_t k = 0; k < own->count; k++) {
-            urls[count++] = own->urls[k];
+        const struct member_urls *member_urls = &member_set_at(set, i)->client_urls;
+        for (size_t k = 0; k < member_urls->count; k++) {
+            urls[count++] = member_urls->urls[k];
         }
     }
-    qsort(urls, count, sizeof(urls[0]), by_text);
+    qsort(urls, count, sizeof(urls[0]), compare_strings);
     for (size_t i = 0; i < count; i++) {
         buf_append_str(&text, i == 0 ? "" : ", ");
         buf_append_str(&text, urls[i]);

@@ -1,7 +1,14 @@
-/* /v2/auth: manages users and roles, and enables or disables authentication.
+/* /v2/auth: manages users and roles, and enables or disables authentication. The records are in the v2 store:
  *
- * An operation takes a sequence of requests to the store. Each names a callback (auth_next_fn) that continues with
- * its response. The first change through a member creates the directories under /2 if they are missing.
+ *   /2/users/<name>, /2/roles/<name>   JSON (v2_record.h)
+ *   /2/enabled                         "true" or "false"
+ *
+ * A GET reads the local store. A change is a chain of requests through Raft, each with a callback (auth_next_fn)
+ * that continues with its response. For example, an update of a user runs:
+ *
+ *   change_user -> quorum read -> user_looked_up -> hash_password -> merge_user -> put_user -> write -> user_changed
+ *
+ * The first change through a member creates the directories under /2 if they are missing.
  *
  * Compatibility: the requests and results are those of upstream's v2auth, except that a record that upstream reads
  * twice is read once. */
@@ -39,11 +46,12 @@ struct auth_call {
     Etcdserverpb__Request change;
     auth_next_fn *changed;
 
+    /* `user` and `role` are the request body. The merged ones are the records to store. */
     struct v2_user user;
     struct v2_user merged_user;
     struct v2_role role;
     struct v2_role merged_role;
-    bool creates;
+    bool creates; /* The response has the status 201. */
 
     struct password_turn turn; /* hashes user.password */
     char *password;
@@ -54,8 +62,8 @@ struct auth_call {
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-__attribute__((format(printf, 3, 4))) static void refuse(struct auth_call *call, unsigned status,
-                                                         const char *format, ...)
+__attribute__((format(printf, 3, 4))) static void
+reply_error(struct auth_call *call, unsigned status, const char *format, ...)
 {
     struct errbuf text;
     va_list args;
@@ -65,7 +73,8 @@ __attribute__((format(printf, 3, 4))) static void refuse(struct auth_call *call,
     v2__reply_message(call->web, call->http, status, false, text.text);
 }
 
-#define NAME(slice) (int)((slice).len < 256 ? (slice).len : 256), (const char *)(slice).data
+/* The arguments of "%.*s" for a name, truncated to 256 bytes. */
+#define NAME_ARGS(slice) (int)((slice).len < 256 ? (slice).len : 256), (const char *)(slice).data
 
 /* Passes on a store error for which /v2/auth has no message of its own. */
 static void reply_store_error(struct auth_call *call, const struct v2_response *response)
@@ -95,7 +104,7 @@ static void on_done(struct server_request *request)
 {
     struct auth_call *call = CONTAINER_OF(request, struct auth_call, request);
     if (request->status != STATUS_OK) {
-        refuse(call, 500, "Internal Server Error");
+        reply_error(call, 500, "Internal Server Error");
         return;
     }
     call->next(call, (const void *)request->reply.data);
@@ -135,13 +144,16 @@ static Etcdserverpb__Request message_of(struct auth_call *call, const char *meth
 }
 
 /* Reads a record with a quorum (linearizable) read. */
-static void look_up(struct auth_call *call, const char *directory, struct slice name,
-                    auth_next_fn *next)
+static void quorum_read(struct auth_call *call, const char *directory, struct slice name,
+                        auth_next_fn *next)
 {
     Etcdserverpb__Request message = message_of(call, "QGET", directory, name);
     submit(call, &message, next);
 }
 
+/* Creates the directories and /2/enabled="false", one per request and with itself as the callback, unless this
+ * member has done so before (api->has_v2_auth). Then submits the waiting change. `response` is NULL at the first
+ * call. */
 static void make_directories(struct auth_call *call, const struct v2_response *response)
 {
     static const char *const paths[] = {"/2", "/2/users/", "/2/roles/", "/2/enabled"};
@@ -165,8 +177,8 @@ static void make_directories(struct auth_call *call, const struct v2_response *r
 }
 
 /* Writes a record, or deletes it if `value` is NULL. `exists` is the precondition prevExist. */
-static void change(struct auth_call *call, const char *directory, struct slice name,
-                   const struct buf *value, bool exists, auth_next_fn *next)
+static void write_record(struct auth_call *call, const char *directory, struct slice name,
+                         const struct buf *value, bool exists, auth_next_fn *next)
 {
     struct arena *arena = http_arena(call->http);
     call->change = message_of(call, value == NULL ? "DELETE" : "PUT", directory, name);
@@ -184,8 +196,8 @@ static void change(struct auth_call *call, const char *directory, struct slice n
 /* ---- records in the local store -------------------------------------------------------------- */
 
 /* Looks up a record. Its text is already the JSON that upstream would respond with. */
-static bool stored(struct auth_call *call, const char *directory, struct slice name,
-                   struct slice *text_out)
+static bool find_record(struct auth_call *call, const char *directory, struct slice name,
+                        struct slice *text_out)
 {
     struct buf path = {0};
     buf_append_str(&path, directory);
@@ -196,20 +208,20 @@ static bool stored(struct auth_call *call, const char *directory, struct slice n
     return is_found;
 }
 
-static bool stored_role(struct auth_call *call, struct slice name, struct slice *text_out)
+static bool find_role(struct auth_call *call, struct slice name, struct slice *text_out)
 {
     if (slice_eq_str(name, ROOT)) {
         *text_out = SLICE(ROOT_ROLE);
         return true;
     }
-    return stored(call, "/2/roles/", name, text_out);
+    return find_record(call, "/2/roles/", name, text_out);
 }
 
-static bool stored_user(struct auth_call *call, struct slice name, struct v2_user *out)
+static bool find_user(struct auth_call *call, struct slice name, struct v2_user *out)
 {
     struct arena *arena = http_arena(call->http);
     struct slice text;
-    if (!stored(call, "/2/users/", name, &text) || v2_user_read(arena, text, out) != ERR_OK) {
+    if (!find_record(call, "/2/users/", name, &text) || v2_user_read(arena, text, out) != ERR_OK) {
         return false;
     }
     v2_user_attach_root(arena, out);
@@ -221,14 +233,14 @@ static bool stored_user(struct auth_call *call, struct slice name, struct v2_use
 static bool write_user(struct auth_call *call, const struct v2_user *user, struct buf *out,
                        struct slice *missing_out)
 {
-    struct v2_user plain = {.name = user->name};
+    struct v2_user name_only = {.name = user->name};
     bool has_all = true;
     size_t written = 0;
-    v2_user_write(&plain, out);
-    out->len -= sizeof(",\"roles\":null}") - 1;
+    v2_user_write(&name_only, out);
+    out->len -= sizeof(",\"roles\":null}") - 1; /* Cut off the end, to append the roles in full. */
     for (size_t i = 0; i < user->roles.count; i++) {
         struct slice role;
-        if (!stored_role(call, user->roles.items[i], &role)) {
+        if (!find_role(call, user->roles.items[i], &role)) {
             *missing_out = user->roles.items[i];
             has_all = false;
             continue;
@@ -250,7 +262,7 @@ static void list_users(struct auth_call *call)
     for (size_t i = 0; i < count; i++) {
         struct v2_user user;
         struct slice missing;
-        if (stored_user(call, names[i], &user)) {
+        if (find_user(call, names[i], &user)) {
             buf_append_str(&text, text.data[text.len - 1] == '[' ? "" : ",");
             (void)write_user(call, &user, &text, &missing);
         }
@@ -271,11 +283,12 @@ static void list_roles(struct auth_call *call)
     buf_append_str(&text, "{\"roles\":[");
     for (size_t i = 0; i <= count; i++) {
         struct slice role = SLICE_EMPTY;
+        /* The role root is not stored. Insert it at its place in the sorted list. */
         if (!has_root && (i == count || slice_cmp(SLICE(ROOT), names[i]) <= 0)) {
             buf_append_str(&text, i == 0 ? ROOT_ROLE : "," ROOT_ROLE);
             has_root = true;
         }
-        if (i < count && stored(call, "/2/roles/", names[i], &role)) {
+        if (i < count && find_record(call, "/2/roles/", names[i], &role)) {
             buf_append_str(&text, text.data[text.len - 1] == '[' ? "" : ",");
             buf_append_slice(&text, role);
         }
@@ -288,13 +301,14 @@ static void list_roles(struct auth_call *call)
 
 static void show_user(struct auth_call *call)
 {
+    /* `user` and `role` are the request body. The merged ones are the records to store. */
     struct v2_user user;
     struct slice missing;
     struct buf text = {0};
-    if (!stored_user(call, call->name, &user)) {
-        refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
+    if (!find_user(call, call->name, &user)) {
+        reply_error(call, 404, "auth: User %.*s does not exist.", NAME_ARGS(call->name));
     } else if (!write_user(call, &user, &text, &missing)) {
-        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(missing));
+        reply_error(call, 404, "auth: Role %.*s does not exist.", NAME_ARGS(missing));
     } else {
         v2__reply_json(call->web, call->http, 200, &text);
     }
@@ -305,8 +319,8 @@ static void show_role(struct auth_call *call)
 {
     struct slice role;
     struct buf text = {0};
-    if (!stored_role(call, call->name, &role)) {
-        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(call->name));
+    if (!find_role(call, call->name, &role)) {
+        reply_error(call, 404, "auth: Role %.*s does not exist.", NAME_ARGS(call->name));
         return;
     }
     buf_append_slice(&text, role);
@@ -316,7 +330,7 @@ static void show_role(struct auth_call *call)
 
 /* ---- passwords ------------------------------------------------------------------------------- */
 
-static void on_run(struct password_turn *turn)
+static void hash_on_pool(struct password_turn *turn)
 {
     struct auth_call *call = CONTAINER_OF(turn, struct auth_call, turn);
     enum err err = password_hash(call->password, (unsigned)call->web->api->config->bcrypt_cost,
@@ -343,14 +357,14 @@ static void hash_password(struct auth_call *call, void (*next)(struct auth_call 
         return;
     }
     if (password.len > PASSWORD_LEN_MAX || memchr(password.data, 0, password.len) != NULL) {
-        refuse(call, 500, "Internal Server Error"); /* bcrypt rejects it, as upstream */
+        reply_error(call, 500, "Internal Server Error"); /* bcrypt rejects it, as upstream */
         return;
     }
     call->password =
         arena_strndup(http_arena(call->http), (const char *)password.data, password.len);
     call->after_hash = next;
     env_random(api->options.env, call->salt, sizeof(call->salt));
-    call->turn = (struct password_turn){.run = on_run, .done = on_hashed, .is_admin = true};
+    call->turn = (struct password_turn){.run = hash_on_pool, .done = on_hashed, .is_admin = true};
     bool is_taken = password_turn_take(api->password_turns, &call->turn);
     ASSERT(is_taken); /* turn.bytes is 0: the HTTP server accounts for the memory */
 }
@@ -362,7 +376,7 @@ static void user_changed(struct auth_call *call, const struct v2_response *respo
     struct buf text = {0};
     struct v2_user user = call->merged_user;
     if (response->error == V2_KEY_EXISTS) {
-        refuse(call, 409, "auth: User %.*s already exists.", NAME(call->name));
+        reply_error(call, 409, "auth: User %.*s already exists.", NAME_ARGS(call->name));
         return;
     }
     if (response->error != V2_OK) {
@@ -379,7 +393,7 @@ static void put_user(struct auth_call *call, bool exists)
 {
     struct buf text = {0};
     v2_user_write(&call->merged_user, &text);
-    change(call, "/2/users/", call->name, &text, exists, user_changed);
+    write_record(call, "/2/users/", call->name, &text, exists, user_changed);
     buf_fini(&text);
 }
 
@@ -393,34 +407,37 @@ static void put_new_user(struct auth_call *call)
 static void create_user(struct auth_call *call)
 {
     if (call->user.password.len == 0) {
-        refuse(call, 400, "auth: Cannot create user %.*s with an empty password", NAME(call->name));
+        reply_error(call, 400, "auth: Cannot create user %.*s with an empty password",
+                    NAME_ARGS(call->name));
         return;
     }
     hash_password(call, put_new_user);
 }
 
+/* Applies the request's grants, revocations and password to the stored user, and writes the result. */
 static void merge_user(struct auth_call *call)
 {
     struct arena *arena = http_arena(call->http);
     struct v2_user old;
-    struct slice which;
+    struct slice offending_name;
     struct buf before = {0};
     struct buf after = {0};
-    if (!stored_user(call, call->name, &old)) {
-        refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
+    if (!find_user(call, call->name, &old)) {
+        reply_error(call, 404, "auth: User %.*s does not exist.", NAME_ARGS(call->name));
         return;
     }
-    enum err err = v2_user_merge(arena, &old, &call->user, &call->merged_user, &which);
+    enum err err = v2_user_merge(arena, &old, &call->user, &call->merged_user, &offending_name);
     v2_user_write(&old, &before);
     v2_user_write(&call->merged_user, &after);
     if (err == ERR_EXISTS) {
-        refuse(call, 409, "auth: Granting duplicate role %.*s for user %.*s", NAME(which),
-               NAME(call->name));
+        reply_error(call, 409, "auth: Granting duplicate role %.*s for user %.*s",
+                    NAME_ARGS(offending_name), NAME_ARGS(call->name));
     } else if (err != ERR_OK) {
-        refuse(call, 409, "auth: Revoking ungranted role %.*s for user %.*s", NAME(which),
-               NAME(call->name));
+        reply_error(call, 409, "auth: Revoking ungranted role %.*s for user %.*s",
+                    NAME_ARGS(offending_name), NAME_ARGS(call->name));
     } else if (slice_eq(buf_slice(&before), buf_slice(&after))) {
-        refuse(call, 400, "auth: User not updated. Use grant/revoke/password to update the user.");
+        reply_error(call, 400,
+                    "auth: User not updated. Use grant/revoke/password to update the user.");
     } else {
         put_user(call, true);
     }
@@ -428,16 +445,16 @@ static void merge_user(struct auth_call *call)
     buf_fini(&after);
 }
 
-/* After the quorum read, the local store has the latest record. */
+/* Updates the user if it exists, and otherwise creates it. After the quorum read, the local store is current. */
 static void user_looked_up(struct auth_call *call, const struct v2_response *response)
 {
-    bool is_change = call->user.grant.count > 0 || call->user.revoke.count > 0;
+    bool has_grant_or_revoke = call->user.grant.count > 0 || call->user.revoke.count > 0;
     if (response->error == V2_OK) {
         hash_password(call, merge_user);
     } else if (response->error != V2_KEY_NOT_FOUND) {
         reply_store_error(call, response);
-    } else if (is_change) {
-        refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
+    } else if (has_grant_or_revoke) {
+        reply_error(call, 404, "auth: User %.*s does not exist.", NAME_ARGS(call->name));
     } else {
         call->creates = true;
         create_user(call);
@@ -449,22 +466,22 @@ static void change_user(struct auth_call *call)
     struct arena *arena = http_arena(call->http);
     struct v2_user *user = &call->user;
     if (v2_user_read(arena, http_body(call->http), user) != ERR_OK) {
-        refuse(call, 400, "Invalid JSON in request body.");
+        reply_error(call, 400, "Invalid JSON in request body.");
     } else if (!slice_eq(user->name, call->name)) {
-        refuse(call, 400, "User JSON name does not match the name in the URL");
+        reply_error(call, 400, "User JSON name does not match the name in the URL");
     } else if (user->grant.count == 0 && user->revoke.count == 0 && user->roles.count > 0) {
         create_user(call); /* Compatibility: the status is 200, not 201. */
     } else if (user->roles.count > 0) {
-        refuse(call, 400, "User JSON contains both roles and grant/revoke");
+        reply_error(call, 400, "User JSON contains both roles and grant/revoke");
     } else {
-        look_up(call, "/2/users/", call->name, user_looked_up);
+        quorum_read(call, "/2/users/", call->name, user_looked_up);
     }
 }
 
 static void user_deleted(struct auth_call *call, const struct v2_response *response)
 {
     if (response->error == V2_KEY_NOT_FOUND) {
-        refuse(call, 404, "auth: User %.*s does not exist", NAME(call->name));
+        reply_error(call, 404, "auth: User %.*s does not exist", NAME_ARGS(call->name));
     } else if (response->error != V2_OK) {
         reply_store_error(call, response);
     } else {
@@ -475,10 +492,10 @@ static void user_deleted(struct auth_call *call, const struct v2_response *respo
 static void delete_user(struct auth_call *call)
 {
     if (v2_auth_is_enabled(call->web) && slice_eq_str(call->name, ROOT)) {
-        refuse(call, 403, "auth: Cannot delete root user while auth is enabled.");
+        reply_error(call, 403, "auth: Cannot delete root user while auth is enabled.");
         return;
     }
-    change(call, "/2/users/", call->name, NULL, true, user_deleted);
+    write_record(call, "/2/users/", call->name, NULL, true, user_deleted);
 }
 
 /* ---- roles ----------------------------------------------------------------------------------- */
@@ -487,7 +504,7 @@ static void role_changed(struct auth_call *call, const struct v2_response *respo
 {
     struct buf text = {0};
     if (response->error == V2_KEY_EXISTS) {
-        refuse(call, 409, "auth: Role %.*s already exists.", NAME(call->name));
+        reply_error(call, 409, "auth: Role %.*s already exists.", NAME_ARGS(call->name));
         return;
     }
     if (response->error != V2_OK) {
@@ -503,35 +520,38 @@ static void put_role(struct auth_call *call, bool exists)
 {
     struct buf text = {0};
     v2_role_write(&call->merged_role, &text);
-    change(call, "/2/roles/", call->name, &text, exists, role_changed);
+    write_record(call, "/2/roles/", call->name, &text, exists, role_changed);
     buf_fini(&text);
 }
 
+/* Applies the request's grants and revocations to the stored role, and writes the result. */
 static void role_looked_up(struct auth_call *call, const struct v2_response *response)
 {
     struct arena *arena = http_arena(call->http);
     struct v2_role old;
     struct slice stored_text;
-    struct slice which;
-    const char *what = "";
+    struct slice offending_name;
+    const char *permission_kind = "";
     struct buf before = {0};
     struct buf after = {0};
     if (response->error != V2_OK && response->error != V2_KEY_NOT_FOUND) {
         reply_store_error(call, response);
         return;
     }
-    if (!stored(call, "/2/roles/", call->name, &stored_text) ||
+    if (!find_record(call, "/2/roles/", call->name, &stored_text) ||
         v2_role_read(arena, stored_text, &old) != ERR_OK) {
-        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(call->name));
+        reply_error(call, 404, "auth: Role %.*s does not exist.", NAME_ARGS(call->name));
         return;
     }
-    enum err err = v2_role_merge(arena, &old, &call->role, &call->merged_role, &which, &what);
+    enum err err = v2_role_merge(arena, &old, &call->role, &call->merged_role, &offending_name,
+                                 &permission_kind);
     v2_role_write(&old, &before);
     v2_role_write(&call->merged_role, &after);
     if (err != ERR_OK) {
-        refuse(call, 409, "auth: Granting duplicate %s permission %.*s", what, NAME(which));
+        reply_error(call, 409, "auth: Granting duplicate %s permission %.*s", permission_kind,
+                    NAME_ARGS(offending_name));
     } else if (slice_eq(buf_slice(&before), buf_slice(&after))) {
-        refuse(call, 400, "auth: Role not updated. Use grant/revoke to update the role.");
+        reply_error(call, 400, "auth: Role not updated. Use grant/revoke to update the role.");
     } else {
         put_role(call, true);
     }
@@ -543,19 +563,19 @@ static void change_role(struct auth_call *call)
 {
     struct v2_role *role = &call->role;
     if (v2_role_read(http_arena(call->http), http_body(call->http), role) != ERR_OK) {
-        refuse(call, 400, "Invalid JSON in request body.");
+        reply_error(call, 400, "Invalid JSON in request body.");
         return;
     }
-    bool is_change =
+    bool has_grant_or_revoke =
         !v2_permissions_are_empty(&role->grant) || !v2_permissions_are_empty(&role->revoke);
     if (!slice_eq(role->name, call->name)) {
-        refuse(call, 400, "Role JSON name does not match the name in the URL");
-    } else if (is_change && !v2_permissions_are_empty(&role->permissions)) {
-        refuse(call, 400, "Role JSON contains both permissions and grant/revoke");
+        reply_error(call, 400, "Role JSON name does not match the name in the URL");
+    } else if (has_grant_or_revoke && !v2_permissions_are_empty(&role->permissions)) {
+        reply_error(call, 400, "Role JSON contains both permissions and grant/revoke");
     } else if (slice_eq_str(call->name, ROOT)) {
-        refuse(call, 403, "auth: Cannot modify role %s: is root role.", ROOT);
-    } else if (is_change) {
-        look_up(call, "/2/roles/", call->name, role_looked_up);
+        reply_error(call, 403, "auth: Cannot modify role %s: is root role.", ROOT);
+    } else if (has_grant_or_revoke) {
+        quorum_read(call, "/2/roles/", call->name, role_looked_up);
     } else {
         call->merged_role = *role;
         call->creates = true;
@@ -566,7 +586,7 @@ static void change_role(struct auth_call *call)
 static void role_deleted(struct auth_call *call, const struct v2_response *response)
 {
     if (response->error == V2_KEY_NOT_FOUND) {
-        refuse(call, 404, "auth: Role %.*s doesn't exist.", NAME(call->name));
+        reply_error(call, 404, "auth: Role %.*s doesn't exist.", NAME_ARGS(call->name));
     } else if (response->error != V2_OK) {
         reply_store_error(call, response);
     } else {
@@ -577,10 +597,10 @@ static void role_deleted(struct auth_call *call, const struct v2_response *respo
 static void delete_role(struct auth_call *call)
 {
     if (slice_eq_str(call->name, ROOT)) {
-        refuse(call, 403, "auth: Cannot modify role %s: is root role.", ROOT);
+        reply_error(call, 403, "auth: Cannot modify role %s: is root role.", ROOT);
         return;
     }
-    change(call, "/2/roles/", call->name, NULL, true, role_deleted);
+    write_record(call, "/2/roles/", call->name, NULL, true, role_deleted);
 }
 
 /* ---- enabling and disabling ------------------------------------------------------------------ */
@@ -593,7 +613,7 @@ static void show_enabled(struct auth_call *call)
     buf_fini(&text);
 }
 
-static void switched(struct auth_call *call, const struct v2_response *response)
+static void enabled_changed(struct auth_call *call, const struct v2_response *response)
 {
     if (response->error != V2_OK) {
         reply_store_error(call, response);
@@ -602,11 +622,11 @@ static void switched(struct auth_call *call, const struct v2_response *response)
     }
 }
 
-static void switch_to(struct auth_call *call, const char *value)
+static void set_enabled(struct auth_call *call, const char *value)
 {
     struct buf text = {0};
     buf_append_str(&text, value);
-    change(call, "/2/enabled", SLICE_EMPTY, &text, true, switched);
+    write_record(call, "/2/enabled", SLICE_EMPTY, &text, true, enabled_changed);
     buf_fini(&text);
 }
 
@@ -615,7 +635,7 @@ static void guest_created(struct auth_call *call, const struct v2_response *resp
     if (response->error != V2_OK && response->error != V2_KEY_EXISTS) {
         reply_store_error(call, response);
     } else {
-        switch_to(call, "true");
+        set_enabled(call, "true");
     }
 }
 
@@ -623,47 +643,48 @@ static void guest_looked_up(struct auth_call *call, const struct v2_response *re
 {
     struct buf text = {0};
     if (response->error == V2_OK) {
-        switch_to(call, "true");
+        set_enabled(call, "true");
         return;
     }
     buf_append_str(&text, GUEST_ROLE);
-    change(call, "/2/roles/", SLICE("guest"), &text, false, guest_created);
+    write_record(call, "/2/roles/", SLICE("guest"), &text, false, guest_created);
     buf_fini(&text);
 }
 
 static void root_looked_up(struct auth_call *call, const struct v2_response *response)
 {
     if (response->error != V2_OK) {
-        refuse(call, 409, "auth: No root user available, please create one");
+        reply_error(call, 409, "auth: No root user available, please create one");
         return;
     }
-    look_up(call, "/2/roles/", SLICE("guest"), guest_looked_up);
+    quorum_read(call, "/2/roles/", SLICE("guest"), guest_looked_up);
 }
 
+/* Requires the user root, creates the role guest if it is missing, and then sets /2/enabled. */
 static void enable(struct auth_call *call)
 {
     if (v2_auth_is_enabled(call->web)) {
-        refuse(call, 409, "auth: already enabled");
+        reply_error(call, 409, "auth: already enabled");
         return;
     }
-    look_up(call, "/2/users/", SLICE(ROOT), root_looked_up);
+    quorum_read(call, "/2/users/", SLICE(ROOT), root_looked_up);
 }
 
 static void disable(struct auth_call *call)
 {
     if (!v2_auth_is_enabled(call->web)) {
-        refuse(call, 409, "auth: already disabled");
+        reply_error(call, 409, "auth: already disabled");
         return;
     }
-    switch_to(call, "false");
+    set_enabled(call, "false");
 }
 
 /* ---- paths ----------------------------------------------------------------------------------- */
 
 static const struct auth_route {
     const char *path;
-    bool has_names;
-    bool is_open; /* GET needs no credentials */
+    bool has_names;     /* The path may continue with /<name>. */
+    bool is_get_public; /* GET needs no credentials */
     void (*list)(struct auth_call *call);
     void (*show)(struct auth_call *call);
     void (*put)(struct auth_call *call);
@@ -681,7 +702,11 @@ static const struct auth_route {
      .show = show_role,
      .put = change_role,
      .remove = delete_role},
-    {.path = "/enable", .is_open = true, .show = show_enabled, .put = enable, .remove = disable},
+    {.path = "/enable",
+     .is_get_public = true,
+     .show = show_enabled,
+     .put = enable,
+     .remove = disable},
 };
 
 static void serve(struct auth_call *call)
@@ -708,8 +733,8 @@ static void on_access(struct v2_access *access, bool is_allowed)
     }
 }
 
-static void begin(const struct web *web, struct http_request *request,
-                  const struct auth_route *route, struct slice name)
+static void begin_call(const struct web *web, struct http_request *request,
+                       const struct auth_route *route, struct slice name)
 {
     struct auth_call *call = ARENA_NEW(http_arena(request), struct auth_call);
     bool is_list = route->has_names && name.len == 0;
@@ -721,7 +746,7 @@ static void begin(const struct web *web, struct http_request *request,
         return;
     }
     call->access = (struct v2_access){.web = web, .http = request, .done = on_access};
-    if (route->is_open && slice_eq_str(http_method(request), "GET")) {
+    if (route->is_get_public && slice_eq_str(http_method(request), "GET")) {
         serve(call);
     } else {
         v2_access_check(&call->access);
@@ -746,7 +771,7 @@ bool v2__auth(const struct web *web, struct http_request *request, struct slice 
         if (name.len > 0 && memchr(name.data, '/', name.len) != NULL) {
             v2__reply_message(web, request, 400, true, "Invalid path");
         } else {
-            begin(web, request, route, name);
+            begin_call(web, request, route, name);
         }
         return true;
     }

@@ -26,10 +26,10 @@ struct token_call {
     Etcdserverpb__Request message;
     int64_t size;
     const char *token;
-    bool has_directory;
+    bool has_directory; /* The first of the two writes has succeeded. */
 };
 
-static void refuse(struct token_call *call, const char *why)
+static void reply_failure(struct token_call *call, const char *why)
 {
     LOG_WARN(server_log(call->web->api->server), "failed to create a discovery token",
              log_error(why));
@@ -51,7 +51,7 @@ static void reply(struct token_call *call)
     web__reply(call->web, call->http, 200, NULL, slice_str(text));
 }
 
-static void create(struct token_call *call);
+static void submit_next_write(struct token_call *call);
 
 static void on_done(struct server_request *request)
 {
@@ -61,23 +61,23 @@ static void on_done(struct server_request *request)
         return;
     }
     if (request->status != STATUS_OK) {
-        refuse(call, request->status == STATUS_OWN_TEXT ? request->text
-                                                        : status_row(request->status)->text);
+        reply_failure(call, request->status == STATUS_OWN_TEXT ? request->text
+                                                               : status_row(request->status)->text);
         return;
     }
     const struct v2_response *response = (const void *)request->reply.data;
     if (response->error != V2_OK) {
-        refuse(call, v2_error_text(response->error));
+        reply_failure(call, v2_error_text(response->error));
     } else if (call->has_directory) {
         reply(call);
     } else {
         call->has_directory = true;
-        create(call);
+        submit_next_write(call);
     }
 }
 
 /* Creates the token's directory or, when called again, the size key in it. */
-static void create(struct token_call *call)
+static void submit_next_write(struct token_call *call)
 {
     struct server *server = call->web->api->server;
     struct arena *arena = http_arena(call->http);
@@ -114,15 +114,17 @@ static void on_access(struct v2_access *access, bool is_allowed)
         v2__reply_error(call->web, call->http, V2_UNAUTHORIZED, "Insufficient credentials", 0);
         return;
     }
+    /* Only the number of tokens is needed. */
     mem_free(
         v2store_names(server_v2store(call->web->api->server), SLICE(V2_KEYS REGISTRY), &count));
     if (count >= TOKENS_MAX) {
-        refuse(call, "the limit of 1000 discovery tokens is reached; each expires after 7 days");
+        reply_failure(call,
+                      "the limit of 1000 discovery tokens is reached; each expires after 7 days");
         return;
     }
     call->token = arena_printf(http_arena(call->http), "%016" PRIx64 "%016" PRIx64,
                                env_random_u64(env), env_random_u64(env));
-    create(call);
+    submit_next_write(call);
 }
 
 void v2__new_token(const struct web *web, struct http_request *request)

@@ -44,8 +44,9 @@ static FALLIBLE check_escapes(struct slice text, struct errbuf *why)
     return ERR_OK;
 }
 
-static void take_pair(struct arena *arena, struct slice name, struct slice value,
-                      struct v2_form *out)
+/* Stores the unescaped value if the name is a known parameter that has no value yet. */
+static void store_param(struct arena *arena, struct slice name, struct slice value,
+                        struct v2_form *out)
 {
     struct slice plain;
     if (name.len > NAME_MAX_LEN || http_unescape(name, true, arena, &plain) != ERR_OK) {
@@ -76,19 +77,20 @@ static FALLIBLE read_pairs(struct arena *arena, struct slice text, struct v2_for
             continue;
         }
         struct slice value = slice_split(pair, '=', &name);
-        struct errbuf *first = err == ERR_OK ? why : NULL;
-        enum err bad = check_escapes(name, first);
-        if (bad == ERR_OK) {
-            bad = check_escapes(value, first);
+        struct errbuf *first_why = err == ERR_OK ? why : NULL;
+        enum err pair_err = check_escapes(name, first_why);
+        if (pair_err == ERR_OK) {
+            pair_err = check_escapes(value, first_why);
         }
-        if (bad == ERR_OK) {
-            take_pair(arena, name, value, out);
+        if (pair_err == ERR_OK) {
+            store_param(arena, name, value, out);
         }
-        err = err == ERR_OK ? bad : err;
+        err = err == ERR_OK ? pair_err : err;
     }
     return err;
 }
 
+/* Returns true for a PUT or POST whose Content-Type is a URL-encoded form, in any letter case. */
 static bool is_form(const struct http_request *request)
 {
     static const char form[] = "application/x-www-form-urlencoded";
@@ -121,7 +123,7 @@ FALLIBLE v2_form_read(struct http_request *request, struct v2_form *out, struct 
     if (is_form(request)) {
         err = read_pairs(http_arena(request), http_body(request), out, why);
     }
-    enum err of_query =
+    enum err query_err =
         read_pairs(http_arena(request), http_query(request), out, err == ERR_OK ? why : NULL);
-    return err == ERR_OK ? of_query : err;
+    return err == ERR_OK ? query_err : err;
 }

@@ -1,8 +1,7 @@
-/* /v2/keys: converts an HTTP request to an etcdserverpb.Request, validates it, and submits it to the store.
+/* /v2/keys: converts an HTTP request to an etcdserverpb.Request. The steps are v2__keys() (parse and validate),
+ * on_access() (after the permission check), submit() and on_done() (respond).
  *
- * Limits are enforced here, because an entry that any member has accepted must be applied. A path has at most
- * PARTS_MAX components, because Go parses no JSON deeper than 10,000 levels, and each directory takes two levels in
- * a .snap file. */
+ * Requests are validated here, because an entry that any member has accepted must be applied. */
 #include "api/v2http/v2_priv.h"
 
 #include "base/text/gotext.h"
@@ -10,6 +9,8 @@
 
 #include <inttypes.h>
 
+/* The most components of a path. Go parses no JSON deeper than 10,000 levels, and each directory takes two levels in
+ * a .snap file. */
 #define PARTS_MAX 4000
 
 struct keys_call {
@@ -18,24 +19,24 @@ struct keys_call {
     struct v2_access access;
     struct server_request request;
     Etcdserverpb__Request message;
-    bool is_brief; /* noValueOnSuccess */
+    bool omits_value; /* noValueOnSuccess */
 };
 
 /* ---- parameters ------------------------------------------------------------------------------ */
 
 /* Why a request is invalid. */
-struct refusal {
+struct invalid_request {
     enum v2_error error;
     const char *cause;
 };
 
-static bool refuse(struct refusal *out, enum v2_error error, const char *cause)
+static bool set_invalid(struct invalid_request *out, enum v2_error error, const char *cause)
 {
-    *out = (struct refusal){.error = error, .cause = cause};
+    *out = (struct invalid_request){.error = error, .cause = cause};
     return false;
 }
 
-static bool read_index(const struct v2_form *form, enum v2_param param, uint64_t *out)
+static bool read_u64(const struct v2_form *form, enum v2_param param, uint64_t *out)
 {
     return !form->has[param] || go_parse_uint(form->value[param], 10, 64, out, NULL) == ERR_OK;
 }
@@ -51,7 +52,8 @@ static bool read_bool(const struct v2_form *form, enum v2_param param, protobuf_
 }
 
 /* Reads the flags in upstream's order, because only the first error is reported. */
-static bool read_flags(struct keys_call *call, const struct v2_form *form, struct refusal *out)
+static bool read_flags(struct keys_call *call, const struct v2_form *form,
+                       struct invalid_request *out)
 {
     Etcdserverpb__Request *message = &call->message;
     const struct {
@@ -66,21 +68,21 @@ static bool read_flags(struct keys_call *call, const struct v2_form *form, struc
         {V2_PARAM_QUORUM, &message->quorum, "invalid value for \"quorum\""},
         {V2_PARAM_STREAM, &message->stream, "invalid value for \"stream\""},
     };
-    if (!read_index(form, V2_PARAM_PREV_INDEX, &message->previndex)) {
-        return refuse(out, V2_INDEX_NOT_A_NUMBER, "invalid value for \"prevIndex\"");
+    if (!read_u64(form, V2_PARAM_PREV_INDEX, &message->previndex)) {
+        return set_invalid(out, V2_INDEX_NOT_A_NUMBER, "invalid value for \"prevIndex\"");
     }
-    if (!read_index(form, V2_PARAM_WAIT_INDEX, &message->since)) {
-        return refuse(out, V2_INDEX_NOT_A_NUMBER, "invalid value for \"waitIndex\"");
+    if (!read_u64(form, V2_PARAM_WAIT_INDEX, &message->since)) {
+        return set_invalid(out, V2_INDEX_NOT_A_NUMBER, "invalid value for \"waitIndex\"");
     }
     for (size_t i = 0; i < ARRAY_LEN(flags); i++) {
         if (!read_bool(form, flags[i].param, flags[i].value)) {
-            return refuse(out, V2_INVALID_FIELD, flags[i].cause);
+            return set_invalid(out, V2_INVALID_FIELD, flags[i].cause);
         }
     }
     return true;
 }
 
-/* Compatibility: the time wraps around as Go's does. */
+/* Returns the wall time at which a TTL ends. Compatibility: on overflow it wraps around, as in Go. */
 static int64_t expiration_of(const struct keys_call *call, uint64_t ttl)
 {
     uint64_t now = (uint64_t)env_now_wall(call->web->api->options.env);
@@ -88,12 +90,12 @@ static int64_t expiration_of(const struct keys_call *call, uint64_t ttl)
 }
 
 static bool read_ttl(struct keys_call *call, const struct v2_form *form, bool *has_ttl,
-                     struct refusal *out)
+                     struct invalid_request *out)
 {
     uint64_t ttl = 0;
     *has_ttl = form->value[V2_PARAM_TTL].len > 0;
-    if (*has_ttl && !read_index(form, V2_PARAM_TTL, &ttl)) {
-        return refuse(out, V2_TTL_NOT_A_NUMBER, "invalid value for \"ttl\"");
+    if (*has_ttl && !read_u64(form, V2_PARAM_TTL, &ttl)) {
+        return set_invalid(out, V2_TTL_NOT_A_NUMBER, "invalid value for \"ttl\"");
     }
     if (*has_ttl) {
         call->message.expiration = expiration_of(call, ttl);
@@ -101,37 +103,39 @@ static bool read_ttl(struct keys_call *call, const struct v2_form *form, bool *h
     return true;
 }
 
-static bool read_rest(struct keys_call *call, const struct v2_form *form, struct refusal *out)
+/* Reads value, TTL, preconditions and the other parameters that read_flags() leaves, and checks their combinations. */
+static bool read_other_params(struct keys_call *call, const struct v2_form *form,
+                              struct invalid_request *out)
 {
     Etcdserverpb__Request *message = &call->message;
-    protobuf_c_boolean is_brief = false;
+    protobuf_c_boolean omits_value = false;
     bool has_ttl;
     if (message->wait && !slice_eq_str(http_method(call->http), "GET")) {
-        return refuse(out, V2_INVALID_FIELD, "\"wait\" can only be used with GET requests");
+        return set_invalid(out, V2_INVALID_FIELD, "\"wait\" can only be used with GET requests");
     }
     if (form->has[V2_PARAM_PREV_VALUE] && form->value[V2_PARAM_PREV_VALUE].len == 0) {
-        return refuse(out, V2_PREV_VALUE_REQUIRED, "\"prevValue\" cannot be empty");
+        return set_invalid(out, V2_PREV_VALUE_REQUIRED, "\"prevValue\" cannot be empty");
     }
-    if (!read_bool(form, V2_PARAM_NO_VALUE_ON_SUCCESS, &is_brief)) {
-        return refuse(out, V2_INVALID_FIELD, "invalid value for \"noValueOnSuccess\"");
+    if (!read_bool(form, V2_PARAM_NO_VALUE_ON_SUCCESS, &omits_value)) {
+        return set_invalid(out, V2_INVALID_FIELD, "invalid value for \"noValueOnSuccess\"");
     }
-    call->is_brief = is_brief;
+    call->omits_value = omits_value;
     if (!read_ttl(call, form, &has_ttl, out)) {
         return false;
     }
     message->has_prevexist = form->has[V2_PARAM_PREV_EXIST];
     if (!read_bool(form, V2_PARAM_PREV_EXIST, &message->prevexist)) {
-        return refuse(out, V2_INVALID_FIELD, "invalid value for prevExist");
+        return set_invalid(out, V2_INVALID_FIELD, "invalid value for prevExist");
     }
     message->has_refresh = form->has[V2_PARAM_REFRESH];
     if (!read_bool(form, V2_PARAM_REFRESH, &message->refresh)) {
-        return refuse(out, V2_INVALID_FIELD, "invalid value for refresh");
+        return set_invalid(out, V2_INVALID_FIELD, "invalid value for refresh");
     }
     if (message->refresh && form->value[V2_PARAM_VALUE].len > 0) {
-        return refuse(out, V2_REFRESH_WITH_VALUE, "A value was provided on a refresh");
+        return set_invalid(out, V2_REFRESH_WITH_VALUE, "A value was provided on a refresh");
     }
     if (message->refresh && !has_ttl) {
-        return refuse(out, V2_REFRESH_WITHOUT_TTL, "No TTL value set");
+        return set_invalid(out, V2_REFRESH_WITHOUT_TTL, "No TTL value set");
     }
     message->val = pb_binary(form->value[V2_PARAM_VALUE]);
     message->prevvalue = pb_binary(form->value[V2_PARAM_PREV_VALUE]);
@@ -154,13 +158,14 @@ static struct slice store_path(struct http_request *http, struct slice key)
     return slice_of(path, sizeof(V2_KEYS) - 1 + key.len);
 }
 
-/* Compatibility: when an upstream member applies a PUT whose path contains "/0/members/<id>/attributes" anywhere, it
- * parses the value as a member's published attributes, and exits if that fails. */
+/* Returns true if the path would crash an upstream member. Compatibility: when an upstream member applies a PUT
+ * whose path contains "/0/members/<id>/attributes" anywhere, it parses the value as a member's published attributes,
+ * and exits if that fails. */
 static bool is_reserved(struct slice path)
 {
     static const char members[] = "/0/members/";
-    for (size_t at = 0; at + sizeof(members) - 1 < path.len; at++) {
-        struct slice rest = slice_skip(path, at);
+    for (size_t offset = 0; offset + sizeof(members) - 1 < path.len; offset++) {
+        struct slice rest = slice_skip(path, offset);
         struct slice id;
         size_t digits = 0;
         if (!slice_starts(rest, SLICE("/0/members/"))) {
@@ -178,29 +183,30 @@ static bool is_reserved(struct slice path)
     return false;
 }
 
-static bool check_path(const struct keys_call *call, struct slice path, struct refusal *out)
+static bool check_path(const struct keys_call *call, struct slice path, struct invalid_request *out)
 {
     size_t parts = 0;
     for (size_t i = 0; i < path.len; i++) {
         parts += path.data[i] == '/';
     }
     if (parts > PARTS_MAX) {
-        return refuse(out, V2_INVALID_FORM, "the v2 key is nested in too many directories");
+        return set_invalid(out, V2_INVALID_FORM, "the v2 key is nested in too many directories");
     }
     const Etcdserverpb__Request *message = &call->message;
+    /* Upstream does that only for a PUT without a precondition. */
     bool is_set = slice_eq_str(http_method(call->http), "PUT") && !message->has_prevexist &&
                   message->previndex == 0 && message->prevvalue.len == 0;
     if (is_set && is_reserved(path)) {
-        return refuse(out, V2_RESERVED,
-                      "the v2 API reserves keys that contain /0/members/<ID>/attributes for "
-                      "cluster membership records; choose another key name");
+        return set_invalid(out, V2_RESERVED,
+                           "the v2 API reserves keys that contain /0/members/<ID>/attributes for "
+                           "cluster membership records; choose another key name");
     }
     return true;
 }
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-static bool has_brief_form(enum v2_action action)
+static bool may_omit_value(enum v2_action action)
 {
     return action == V2_SET || action == V2_CREATE || action == V2_UPDATE ||
            action == V2_COMPARE_AND_SWAP;
@@ -229,23 +235,25 @@ static void on_done(struct server_request *request)
         v2__number_field(call->http, SLICE("X-Raft-Index"), server_commit_index(server)),
         v2__number_field(call->http, SLICE("X-Raft-Term"), server_header(server).raft_term),
     };
+    /* A large directory comes as an image, which is encoded while it is sent. */
     if (response->image != NULL) {
         v2__reply_listing(&call->access, fields, ARRAY_LEN(fields), response->image);
         return;
     }
     bool is_ok = response->error == V2_OK;
-    struct slice text = is_ok && call->is_brief && has_brief_form(response->action)
+    struct slice text = is_ok && call->omits_value && may_omit_value(response->action)
                             ? slice_str(arena_printf(arena, "{\"action\":\"%s\"}\n",
                                                      v2_action_name(response->action)))
                             : response->text;
     struct errbuf why;
     unsigned status = !is_ok ? v2_error_status(response->error) : response->creates ? 201 : 200;
+    /* Send the response if the memory limit allows it. An error response omits the two X-Raft fields. */
     if (admission_may_take(call->web->api->options.admission, text.len, &why)) {
         const struct caller caller = v2_access_caller(&call->access);
         limits_charge_read(&call->web->api->limits, &caller, text.len);
         web__reply_fields(call->web, call->http, status, fields, is_ok ? 5 : 3, text);
     } else if (is_ok && request->kind == REQUEST_V2 && strcmp(call->message.method, "QGET") != 0) {
-        /* The write is applied, so it must not look refused. */
+        /* No memory, but the write is applied. Abort the response, because an error would claim that it failed. */
         web__reply_begin(call->web, call->http, status, fields, ARRAY_LEN(fields), NULL, NULL);
         http_reply_abort(call->http);
     } else {
@@ -267,6 +275,7 @@ static void submit(struct keys_call *call)
         v2__reply_error(call->web, call->http, V2_RAFT_INTERNAL, why.text, 0);
         return;
     }
+    /* "QGET" is upstream's method for a GET with quorum=true. Any other GET does not enter the Raft log. */
     message->method =
         slice_eq_str(method, "GET")
             ? arena_printf(http_arena(call->http), "QGET")
@@ -301,7 +310,7 @@ void v2__keys(const struct web *web, struct http_request *request, struct slice 
 {
     struct v2_form form;
     struct errbuf why = {""};
-    struct refusal refusal;
+    struct invalid_request invalid_request;
     if (!v2__allows(web, request, "HEAD,GET,PUT,POST,DELETE")) {
         return;
     }
@@ -315,9 +324,10 @@ void v2__keys(const struct web *web, struct http_request *request, struct slice 
         v2__reply_error(web, request, V2_INVALID_FORM, why.text, 0);
         return;
     }
-    if (!read_flags(call, &form, &refusal) || !read_rest(call, &form, &refusal) ||
-        !check_path(call, path, &refusal)) {
-        v2__reply_error(web, request, refusal.error, refusal.cause, 0);
+    if (!read_flags(call, &form, &invalid_request) ||
+        !read_other_params(call, &form, &invalid_request) ||
+        !check_path(call, path, &invalid_request)) {
+        v2__reply_error(web, request, invalid_request.error, invalid_request.cause, 0);
         return;
     }
     call->access = (struct v2_access){

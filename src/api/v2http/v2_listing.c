@@ -1,7 +1,9 @@
-/* Streams the response to a GET of a large directory. Once the directory has been copied into an image
- * (state/v2store/v2store.h), its JSON is encoded on the pool, one piece at a time, as fast as the client reads.
+/* Streams the response to a GET of a large directory:
+ *   1. The store copies the directory, in steps, into an "image", a private copy (state/v2store/v2store.h).
+ *   2. start_piece_job() starts a job on the pool that encodes the next PIECE_BYTES of JSON.
+ *   3. piece_done() sends them, and repeats step 2 as soon as the client can take more.
  *
- * The image stays in memory until the last piece is encoded or the client disconnects. */
+ * If the client disconnects or memory runs short, a last job only frees the image, and the response is aborted. */
 #include "api/v2http/v2_priv.h"
 
 #define PIECE_BYTES ((size_t)128 << 10)
@@ -13,24 +15,25 @@ struct listing {
     struct v2_image *image; /* freed on the pool with the last piece, then NULL */
     struct job job;
     struct buf text;
-    bool is_working; /* the image is being copied, or a job is running */
+    bool is_busy;    /* the image is being copied, or a job is running */
     bool is_gone;    /* the client has disconnected */
-    bool is_dropped; /* the job only frees the image */
+    bool is_aborted; /* aborting: the job only frees the image */
 };
 
 static void piece_run(struct job *job)
 {
     struct listing *listing = CONTAINER_OF(job, struct listing, job);
-    if (listing->is_dropped || v2_image_write(listing->image, PIECE_BYTES, &listing->text)) {
+    /* | v2_image|v2_image_write() returns true after the last piece. */
+    if (listing->is_aborted || v2_image_write(listing->image, PIECE_BYTES, &listing->text)) {
         buf_append_byte(&listing->text, '\n');
         v2_image_free(&listing->image);
     }
 }
 
-static void make_piece(struct listing *listing)
+static void start_piece_job(struct listing *listing)
 {
-    listing->is_working = true;
-    listing->is_dropped =
+    listing->is_busy = true;
+    listing->is_aborted =
         listing->is_gone ||
         !admission_may_take(listing->access->web->api->options.admission, 2 * PIECE_BYTES, NULL);
     executor_submit(env_pool(listing->env, POOL_CODEC), &listing->job);
@@ -40,8 +43,8 @@ static void piece_done(struct job *job)
 {
     struct listing *listing = CONTAINER_OF(job, struct listing, job);
     const struct caller caller = v2_access_caller(listing->access);
-    listing->is_working = false;
-    if (listing->is_dropped) {
+    listing->is_busy = false;
+    if (listing->is_aborted) {
         buf_fini(&listing->text);
         http_reply_abort(listing->http); /* frees the listing */
         return;
@@ -55,23 +58,23 @@ static void piece_done(struct job *job)
     }
     buf_reset(&listing->text);
     if (listing->is_gone || http_reply_writable(listing->http)) {
-        make_piece(listing);
+        start_piece_job(listing);
     }
 }
 
 /* Called when the response is writable again, or when the client has disconnected. */
-static void on_http(struct http_request *, bool is_gone, void *ctx)
+static void on_writable_or_gone(struct http_request *, bool is_gone, void *ctx)
 {
     struct listing *listing = ctx;
     listing->is_gone |= is_gone;
-    if (!listing->is_working) {
-        make_piece(listing);
+    if (!listing->is_busy) {
+        start_piece_job(listing);
     }
 }
 
 static void on_copied(void *ctx)
 {
-    make_piece(ctx);
+    start_piece_job(ctx);
 }
 
 void v2__reply_listing(const struct v2_access *access, const struct http_field *fields,
@@ -91,7 +94,7 @@ void v2__reply_listing(const struct v2_access *access, const struct http_field *
     listing->http = request;
     listing->image = image;
     listing->job = (struct job){.run = piece_run, .done = piece_done};
-    listing->is_working = true;
-    web__reply_begin(web, request, 200, fields, count, on_http, listing);
+    listing->is_busy = true;
+    web__reply_begin(web, request, 200, fields, count, on_writable_or_gone, listing);
     v2store_when_complete(server_v2store(web->api->server), image, on_copied, listing);
 }

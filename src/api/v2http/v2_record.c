@@ -1,3 +1,4 @@
+/* Parses, writes and merges v2 users and roles. A `struct v2_names` is a list of role names or of key patterns. */
 #include "api/v2http/v2_record.h"
 
 #include "codec/json/json.h"
@@ -7,6 +8,7 @@
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
+/* Reads a JSON array of strings. A missing or null one leaves is_given false. */
 static FALLIBLE names_read(struct arena *arena, const struct json *json, struct v2_names *out)
 {
     *out = (struct v2_names){0};
@@ -41,22 +43,24 @@ static void names_write(const struct v2_names *names, struct buf *out)
     buf_append_byte(out, ']');
 }
 
+/* Returns the index of `name`, or names->count if it is absent. */
 static size_t names_find(const struct v2_names *names, struct slice name)
 {
-    size_t at = 0;
-    while (at < names->count && !slice_eq(names->items[at], name)) {
-        at++;
+    size_t index = 0;
+    while (index < names->count && !slice_eq(names->items[index], name)) {
+        index++;
     }
-    return at;
+    return index;
 }
 
-static int by_bytes(const void *a, const void *b)
+static int compare_slices(const void *a, const void *b)
 {
     return slice_cmp(*(const struct slice *)a, *(const struct slice *)b);
 }
 
 /* Returns a copy without duplicates, with capacity for `more` additional names. */
-static struct v2_names names_set(struct arena *arena, const struct v2_names *names, size_t more)
+static struct v2_names names_copy_unique(struct arena *arena, const struct v2_names *names,
+                                         size_t more)
 {
     struct v2_names set = {.is_given = true};
     set.items = arena_alloc(arena, (names->count + more + 1) * sizeof(set.items[0]));
@@ -71,10 +75,11 @@ static struct v2_names names_set(struct arena *arena, const struct v2_names *nam
 static void names_sort(struct v2_names *names)
 {
     if (names->count > 1) {
-        qsort(names->items, names->count, sizeof(names->items[0]), by_bytes);
+        qsort(names->items, names->count, sizeof(names->items[0]), compare_slices);
     }
 }
 
+/* Appends the granted names; `names` must have the capacity. Fails at the first one that is already present. */
 static FALLIBLE names_grant(struct v2_names *names, const struct v2_names *granted,
                             struct slice *which_out)
 {
@@ -88,14 +93,15 @@ static FALLIBLE names_grant(struct v2_names *names, const struct v2_names *grant
     return ERR_OK;
 }
 
+/* Removes the revoked names. If any was absent, returns ERR_NOT_FOUND with the first such name. */
 static FALLIBLE names_revoke(struct v2_names *names, const struct v2_names *revoked,
                              struct slice *which_out)
 {
     enum err err = ERR_OK;
     for (size_t i = 0; i < revoked->count; i++) {
-        size_t at = names_find(names, revoked->items[i]);
-        if (at < names->count) {
-            names->items[at] = names->items[--names->count];
+        size_t index = names_find(names, revoked->items[i]);
+        if (index < names->count) {
+            names->items[index] = names->items[--names->count];
         } else if (err == ERR_OK) {
             *which_out = revoked->items[i];
             err = ERR_NOT_FOUND;
@@ -196,7 +202,7 @@ FALLIBLE v2_user_merge(struct arena *arena, const struct v2_user *old, const str
     *out = (struct v2_user){
         .name = old->name,
         .password = change->password.len > 0 ? change->password : old->password,
-        .roles = names_set(arena, &old->roles, change->grant.count),
+        .roles = names_copy_unique(arena, &old->roles, change->grant.count),
     };
     TRY(names_grant(&out->roles, &change->grant, which_out));
     TRY(names_revoke(&out->roles, &change->revoke, which_out));
@@ -223,7 +229,7 @@ static FALLIBLE permissions_read(struct arena *arena, const struct json *json,
     return names_read(arena, json_get(kv, "write"), &out->write);
 }
 
-static bool is_text(const struct json *json)
+static bool is_string_or_null(const struct json *json)
 {
     return json == NULL || json->kind == JSON_NULL || json->kind == JSON_STRING;
 }
@@ -233,7 +239,7 @@ FALLIBLE v2_role_read(struct arena *arena, struct slice text, struct v2_role *ou
     struct json *json = NULL;
     TRY(json_parse(arena, text, &json, NULL));
     const struct json *name = json_get(json, "role");
-    if (json->kind != JSON_OBJECT || !is_text(name)) {
+    if (json->kind != JSON_OBJECT || !is_string_or_null(name)) {
         return ERR_CORRUPT;
     }
     *out = (struct v2_role){.name = json_string_or(name, SLICE_EMPTY)};
@@ -270,8 +276,8 @@ FALLIBLE v2_role_merge(struct arena *arena, const struct v2_role *old, const str
     }
     struct v2_names *read = &out->permissions.read;
     struct v2_names *write = &out->permissions.write;
-    *read = names_set(arena, read, change->grant.read.count);
-    *write = names_set(arena, write, change->grant.write.count);
+    *read = names_copy_unique(arena, read, change->grant.read.count);
+    *write = names_copy_unique(arena, write, change->grant.write.count);
     *what_out = "read";
     TRY(names_grant(read, &change->grant.read, which_out));
     *what_out = "write";

@@ -4,9 +4,12 @@
  * The watch of a slow client ends when EVENTS_MAX events are queued for a full socket. Compatibility: upstream's
  * channel has the same capacity.
  *
- * The v2 store keeps too little history to slow a stream, so one that exceeds a limit on bytes read or on memory ends too.
+ * The v2 store keeps too little history to slow a stream, so a stream that exceeds a limit on bytes read or on
+ * memory ends too.
  *
- * The permission is checked again before each event; without it the response ends. */
+ * The permission is checked again before each event; without it the response ends.
+ *
+ * v2__watch() first waits for the client's rate limits, and start_watch() then starts the watch. */
 #include "api/v2http/v2_priv.h"
 #include "api/v3rpc/rpc_priv.h"
 
@@ -19,12 +22,12 @@ struct watch_call {
     struct http_request *http;
     struct v2_access *access;
     struct v2_watcher watcher;
-    struct rpc_lasting lasting;
-    struct limit_stream limit;
-    struct limit_waiter waiter;
-    struct slice path; /* in the request's arena */
-    uint64_t since;
-    unsigned waiting; /* events queued since the response was last writable */
+    struct rpc_lasting lasting; /* the hook that ends the call at shutdown */
+    struct limit_stream limit;  /* counts the watcher and its bytes against the client's limits */
+    struct limit_waiter waiter; /* the delay before the watch starts */
+    struct slice path;          /* in the request's arena */
+    uint64_t since;             /* waitIndex */
+    unsigned queued_events;     /* events queued since the response was last writable */
 };
 
 static void unwatch(struct watch_call *call)
@@ -44,8 +47,8 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
 {
     struct watch_call *call = CONTAINER_OF(watcher, struct watch_call, watcher);
     struct buf text = {0};
-    call->waiting = http_reply_writable(call->http) ? 0 : call->waiting + 1;
-    if (call->waiting > EVENTS_MAX || !v2_access_still_allows(call->access)) {
+    call->queued_events = http_reply_writable(call->http) ? 0 : call->queued_events + 1;
+    if (call->queued_events > EVENTS_MAX || !v2_access_still_allows(call->access)) {
         end_watch(call);
         return;
     }
@@ -54,7 +57,7 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     if (!admission_may_take(call->web->api->options.admission, text.len, NULL)) {
         buf_fini(&text);
         unwatch(call);
-        /* Clients would mistake a clean end for a poll without events. */
+        /* Out of memory. Abort, because clients would mistake a clean end for a poll without events. */
         http_reply_abort(call->http);
         return;
     }
@@ -66,10 +69,10 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     }
 }
 
-static void on_http(struct http_request *, bool is_gone, void *ctx)
+static void on_writable_or_gone(struct http_request *, bool is_gone, void *ctx)
 {
     struct watch_call *call = ctx;
-    call->waiting = 0;
+    call->queued_events = 0;
     if (is_gone) {
         end_watch(call);
     }
@@ -80,7 +83,9 @@ static void on_stop(struct rpc_lasting *lasting, enum status)
     end_watch(CONTAINER_OF(lasting, struct watch_call, lasting));
 }
 
-static void v2_watch_on_due(struct limit_waiter *waiter, const struct errbuf *rejection)
+/* Registers the watcher and sends the response header. Responds with 429 instead if there is a `rejection`, or the
+ * client has too many watchers or connections. */
+static void start_watch(struct limit_waiter *waiter, const struct errbuf *rejection)
 {
     struct watch_call *call = CONTAINER_OF(waiter, struct watch_call, waiter);
     const struct web *web = call->web;
@@ -118,27 +123,28 @@ static void v2_watch_on_due(struct limit_waiter *waiter, const struct errbuf *re
     };
     api__lasting_begin(web->api, &call->lasting, on_stop);
     v2_outcome_fini(&outcome);
-    web__reply_begin(web, request, 200, fields, ARRAY_LEN(fields), on_http, call);
+    web__reply_begin(web, request, 200, fields, ARRAY_LEN(fields), on_writable_or_gone, call);
 }
 
-static void end_delayed(struct watch_call *call)
+/* Rejects a watch that is still delayed when its client disconnects or the server stops. */
+static void cancel_delayed(struct watch_call *call)
 {
     struct errbuf why;
     (void)errf(&why, ERR_AGAIN, "%s", status_row(STATUS_LIMIT_EXCEEDED)->text);
     limit_waiter_cancel(&call->waiter);
-    v2_watch_on_due(&call->waiter, &why);
+    start_watch(&call->waiter, &why);
 }
 
 static void delayed_on_http(struct http_request *, bool is_gone, void *ctx)
 {
     if (is_gone) {
-        end_delayed(ctx);
+        cancel_delayed(ctx);
     }
 }
 
 static void delayed_on_stop(struct rpc_lasting *lasting, enum status)
 {
-    end_delayed(CONTAINER_OF(lasting, struct watch_call, lasting));
+    cancel_delayed(CONTAINER_OF(lasting, struct watch_call, lasting));
 }
 
 void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint64_t since)
@@ -155,7 +161,7 @@ void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint
         .watcher = {.on_event = on_event,
                     .is_recursive = access->is_recursive,
                     .is_stream = is_stream},
-        .waiter = {.done = v2_watch_on_due},
+        .waiter = {.done = start_watch},
         .path = slice_of(arena_dup(arena, path.data, path.len), path.len),
         .since = since,
     };
@@ -166,6 +172,6 @@ void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint
         api__lasting_begin(api, &call->lasting, delayed_on_stop);
         http_on_gone(call->http, delayed_on_http, call);
     } else {
-        v2_watch_on_due(&call->waiter, verdict == LIMIT_REJECTED ? &why : NULL);
+        start_watch(&call->waiter, verdict == LIMIT_REJECTED ? &why : NULL);
     }
 }

@@ -1,3 +1,6 @@
+/* Collects the raw facts from which `etcdctl diagnose` derives its findings: the state of the peer connections,
+ * recent warnings and client errors, settings and metrics. They form the `evidence` of the Report RPC
+ * (rpc_activity.c). Warnings, client errors and settings are only for administrators. */
 #include "api/v3rpc/evidence.h"
 
 #include "base/text/log_recent.h"
@@ -5,11 +8,13 @@
 #include "config/settings.h"
 #include "peer/peer_health.h"
 
+/* Returns the nanoseconds since the error, or 0 if there is none. */
 static uint64_t error_age(const struct api *api, const struct peer_error *error)
 {
     return error->text[0] == 0 ? 0 : loop_now(api->options.loop) - error->at;
 }
 
+/* Adds the health of this member's connections to each peer. */
 static void write_links(const struct api *api, const Etcdcpb__ReportResponse *report,
                         struct arena *arena, Etcdcpb__Evidence *out)
 {
@@ -36,6 +41,7 @@ static void write_links(const struct api *api, const Etcdcpb__ReportResponse *re
     }
 }
 
+/* Converts a table of recent warnings or client errors to messages. */
 static Etcdcpb__LogWarning **list_recent(const struct api *api, struct log_recent *recent,
                                          struct arena *arena, size_t *count_out)
 {
@@ -57,8 +63,8 @@ static Etcdcpb__LogWarning **list_recent(const struct api *api, struct log_recen
     return list;
 }
 
-/* Comments and the gRPC series that are 0 are most of the text, and are left out. */
-static void write_series(const struct api *api, struct arena *arena, Etcdcpb__Evidence *out)
+/* Adds the text of /metrics, without comments and gRPC series that are 0, which are most of it. */
+static void write_metrics(const struct api *api, struct arena *arena, Etcdcpb__Evidence *out)
 {
     struct buf all = {0};
     struct buf kept = {0};
@@ -79,8 +85,9 @@ static void write_series(const struct api *api, struct arena *arena, Etcdcpb__Ev
     buf_fini(&all);
 }
 
-static void write_rejoin(const struct api *api, bool is_admin, struct arena *arena,
-                         Etcdcpb__Evidence *out)
+/* For a member started with --join, adds whether the cluster would let it join again if it lost its data. */
+static void write_rejoin_check(const struct api *api, bool is_admin, struct arena *arena,
+                               Etcdcpb__Evidence *out)
 {
     if (api->config->join.count == 0 || api->options.check_rejoin == NULL) {
         return;
@@ -100,12 +107,14 @@ void evidence_write(const struct api *api, struct evidence_options options, stru
 {
     Etcdcpb__Evidence *out = pb_new(arena, &etcdcpb__evidence__descriptor);
     const char *reason = server_unavailable_reason(api->server);
+    /* Without --listen-client-http-urls, any client can read /metrics on this port anyway. */
     bool are_metrics_public = api->config->listen_client_http_urls.count == 0;
     out->unavailable_reason = arena_printf(arena, "%s", reason == NULL ? "" : reason);
     out->hides_details = !options.is_admin;
     write_links(api, report, arena, out);
     if (options.is_admin) {
         const struct log *log = server_log(api->server);
+        /* Record a connection at its stream limit as a client error, because its blocked requests never arrive. */
         for (size_t i = 0; i < api->server_count; i++) {
             http_server_note_exhausted(api->servers[i]);
         }
@@ -116,10 +125,10 @@ void evidence_write(const struct api *api, struct evidence_options options, stru
         out->settings = config_list_settings(api->config, arena, &out->n_settings);
     }
     if (options.wants_metrics && (options.is_admin || are_metrics_public)) {
-        write_series(api, arena, out);
+        write_metrics(api, arena, out);
     }
     if (options.wants_rejoin_check) {
-        write_rejoin(api, options.is_admin, arena, out);
+        write_rejoin_check(api, options.is_admin, arena, out);
     }
     report->evidence = out;
 }

@@ -44,7 +44,7 @@ void rpc__log_end(const struct grpc_call *call, enum grpc_status status, const c
     const struct rpc_method *method = rpc__method(call);
     const struct log *log = server_log(api->server);
     if (!log_enabled(log, LOG_LEVEL_DEBUG) || (status == GRPC_OK && method->handler == NULL)) {
-        return; /* rpc__log_request() logs it */
+        return; /* rpc__log_request() logs a successful unary call */
     }
     const struct log_field none = {.kind = LOG_KIND_SKIP};
     uint64_t took = loop_now(api->options.loop) - grpc_call_started(call);

@@ -1,3 +1,20 @@
+/* Infers whether a client has another endpoint, by watching whether its refused calls come back (see retries.h).
+ *
+ * A refusal is an error that makes the client retry. Calls have no ID, so a retry is recognized by having the same
+ * connection, content and deadline as a refused attempt. A `struct refusal` goes through these steps:
+ *   1. retries_note_refusal() puts it into the list `recent`, and into the map `absent` of calls that may come back.
+ *   2. retries_arrive() takes it out of that map if the call "returns", that is, is retried on this member.
+ *   3. After RETURN_NS, retries_advance() moves it to `voted`. It then casts a vote on its connection's score:
+ *      positive for a "departure" (the call stayed away), negative for a return.
+ *   4. After RETENTION_NS it is freed.
+ *
+ * retries_may_refuse() decides from the score:
+ *   above 0                         the client has another endpoint: keep refusing
+ *   SCORE_SINGLE_ENDPOINT or less   it has none: never refuse
+ *   between                         undecided: refuse a call once, and a stream twice
+ *
+ * A refusal is also recorded under a pseudo-connection for the client's host (from_host()), because a proxy may send
+ * each attempt on another connection. */
 #include "api/v3rpc/retries.h"
 
 #include "base/budget.h"
@@ -5,24 +22,26 @@
 #include "base/digest.h"
 #include "base/mem.h"
 
-/* Deadlines in the same or in adjacent slots are equal. */
+/* Deadlines are rounded to slots of this length. Those in the same or in adjacent slots count as equal. */
 #define SLOT_NS (100 * NS_PER_MS)
 /* A busy host or network can delay an attempt, and so shift its deadline, by this many slots. */
 #define JITTER_SLOTS 15
-/* After this wait, a new call with the same content and timeout has a different deadline. */
+/* How long an attempt is held before most refusals. A new call with the same content and timeout then has a
+ * different deadline, and is not mistaken for a retry. */
 #define PAUSE_NS (2 * SLOT_NS)
-/* clientv3 repeats a call after 25 ms, and reopens a lease stream after 500 ms. */
+/* How long to wait for a retry before voting. clientv3 repeats a call after 25 ms, and reopens a lease stream after
+ * 500 ms. */
 #define RETURN_NS (750 * NS_PER_MS)
-/* The time that a call keeps for its last attempts. */
+/* A call gets its third refusal this long before it would time out. */
 #define RESERVE_NS NS_PER_SEC
 /* A connection is undecided again this long after its last refusal, because its other endpoints may be back. */
-#define MEMORY_NS (30 * NS_PER_SEC)
+#define RETENTION_NS (30 * NS_PER_SEC)
 #define REFUSALS_MAX 65536
 /* After this many refusals a stream is accepted, because every connection in a proxy's pool can look as if its
  * streams had moved to another endpoint. */
 #define STREAM_REFUSALS_MAX 8
-/* A stream that returns after RETURN_NS looks new. So if a host's streams keep arriving for this long, they are
- * accepted for as long again. */
+/* A stream that returns after RETURN_NS looks new. So if a host's streams are still being refused in the second half
+ * of a period of this length, they are accepted throughout the next period. */
 #define STREAM_PERIOD_NS (10 * NS_PER_SEC)
 
 /* The votes that make up a connection's score. With two endpoints, every second call can return, so one departure
@@ -30,7 +49,7 @@
 #define SCORE_DEPARTURE 4
 #define SCORE_RETURN (-1)
 #define SCORE_STREAM_RETURN (-2)
-#define SCORE_IMMOBILE (-4)
+#define SCORE_SINGLE_ENDPOINT (-4)
 #define SCORE_LIMIT 16
 
 /* What is known about one client connection. It exists as long as one of its refusals is remembered. */
@@ -40,34 +59,35 @@ struct connection {
     /* The longest timeout of its refused calls. A later attempt shows only the remaining time. */
     uint64_t timeout_ns;
     int score; /* Above 0, the client has another endpoint. */
+    /* The remaining fields are used only for the pseudo-connection of a host; see STREAM_PERIOD_NS. */
     bool has_period;
-    bool keeps_coming;    /* Of a host: a stream was refused in the second half of its period. */
-    mono_ns period_began; /* Of a host: the first refusal of a stream in its last period. */
+    bool has_late_refusal; /* A stream was refused in the second half of the period. */
+    mono_ns period_began;  /* the first refusal of a stream in the period */
 };
 
 /* The refusals of calls that are indistinguishable: the same connection, content and deadline. */
 struct refusal {
     struct map_node node; /* in retries.absent, unless `absent` is 0 */
-    struct list link;     /* retries.recent or retries.judged */
+    struct list link;     /* retries.recent or retries.voted */
     struct connection *connection;
     mono_ns first_at;
     mono_ns last_at;
-    uint64_t timeout_ns; /* that the attempt had */
-    uint32_t absent;     /* The number of these calls that have not returned. */
-    int vote;            /* What it has added to the score. */
-    uint8_t ordinal;     /* 1 for the first refusal of a call */
+    uint64_t timeout_ns;   /* that the attempt had */
+    uint32_t absent;       /* The number of these calls that have not returned. */
+    int vote;              /* What it has added to the score. */
+    uint8_t refusal_count; /* how often the call has been refused, including this time */
     bool is_stream;
-    bool is_evidence;
+    bool may_vote; /* It votes: a retry would be prompt, and the deadline allows one. */
     bool has_deadline;
 };
 
 struct retries {
-    mono_ns began;
+    mono_ns began; /* the start of the outage */
     uint64_t timeout_ns;
     struct map connections;
-    struct map absent;
+    struct map absent;  /* struct refusal, by key_of() */
     struct list recent; /* Both lists are ordered by `last_at`. */
-    struct list judged;
+    struct list voted;
     size_t count;
 };
 
@@ -82,6 +102,7 @@ static uint64_t hash_pair(uint64_t first, uint64_t second)
     return hash64(0, slice_of(words, sizeof(words)));
 }
 
+/* Returns the key that all attempts of a call share, with the deadline shifted by `slots_later`. */
 static uint64_t key_of(const struct retry_attempt *attempt, int slots_later)
 {
     return hash_pair(hash_pair(attempt->connection, attempt->content),
@@ -111,7 +132,7 @@ static void stop_expecting(struct retries *retries, struct refusal *refusal)
 
 static void forget_oldest(struct retries *retries)
 {
-    struct list *list = list_empty(&retries->judged) ? &retries->recent : &retries->judged;
+    struct list *list = list_empty(&retries->voted) ? &retries->recent : &retries->voted;
     struct refusal *refusal = CONTAINER_OF(list_pop(list), struct refusal, link);
     stop_expecting(retries, refusal);
     if (--refusal->connection->refusals == 0) {
@@ -122,8 +143,8 @@ static void forget_oldest(struct retries *retries)
     mem_free(refusal);
 }
 
-/* Replaces the earlier vote of this refusal. */
-static void judge(struct refusal *refusal)
+/* Adds the refusal's vote to its connection's score, in place of its earlier vote. */
+static void cast_vote(struct refusal *refusal)
 {
     int returned = refusal->is_stream ? SCORE_STREAM_RETURN : SCORE_RETURN;
     int vote = refusal->absent > 0 ? SCORE_DEPARTURE : returned;
@@ -141,7 +162,7 @@ struct retries *retries_new(mono_ns now, uint64_t timeout_ns)
     map_init(&retries->connections);
     map_init(&retries->absent);
     list_init(&retries->recent);
-    list_init(&retries->judged);
+    list_init(&retries->voted);
     return retries;
 }
 
@@ -159,20 +180,23 @@ void retries_free(struct retries **retries)
     *retries = NULL;
 }
 
-/* A host counts as one more connection, whose score is unused. */
+/* Returns the attempt as if it came on the pseudo-connection of its host, whose score is unused. */
 static struct retry_attempt from_host(struct retry_attempt attempt)
 {
     attempt.connection = hash_pair(attempt.host, 0);
     return attempt;
 }
 
-static uint8_t note_return(struct retries *retries, const struct retry_attempt *attempt)
+/* Finds the refused call that this attempt retries, and marks it as returned. Returns how often that call has been
+ * refused, or 0 for a new call. Searches the deadline slots outward: 0, -1, +1, -2, ... */
+static uint8_t match_retry(struct retries *retries, const struct retry_attempt *attempt)
 {
     for (int i = 0; i <= 2 * JITTER_SLOTS; i++) {
         int distance = (i + 1) / 2;
         struct refusal *refusal =
             find_absent(retries, key_of(attempt, i % 2 == 0 ? distance : -distance));
-        /* The client measures the timeout, so no delay hides that a part of it is used up. */
+        /* A retry starts after the refusal. Beyond the adjacent slots, it must also have a shorter timeout than the
+         * refused attempt: the client computes the remaining time, so a network delay does not affect that. */
         if (refusal == NULL || attempt->started <= refusal->first_at ||
             (distance > 1 &&
              attempt->deadline - attempt->started + SLOT_NS > refusal->timeout_ns)) {
@@ -182,32 +206,35 @@ static uint8_t note_return(struct retries *retries, const struct retry_attempt *
             map_remove(&retries->absent, &refusal->node);
         }
         if (refusal->vote != 0) {
-            judge(refusal); /* The client has a long backoff. */
+            cast_vote(refusal); /* Correct the vote: the client has a long backoff. */
         }
-        return refusal->ordinal;
+        return refusal->refusal_count;
     }
     return 0;
 }
 
 uint8_t retries_arrive(struct retries *retries, const struct retry_attempt *attempt)
 {
-    const struct retry_attempt of_host = from_host(*attempt);
-    uint8_t on_any = note_return(retries, &of_host);
-    uint8_t on_this = note_return(retries, attempt);
-    return on_this > 0 ? on_this : on_any;
+    const struct retry_attempt host_attempt = from_host(*attempt);
+    uint8_t host_refusals = match_retry(retries, &host_attempt);
+    uint8_t connection_refusals = match_retry(retries, attempt);
+    return connection_refusals > 0 ? connection_refusals : host_refusals;
 }
 
-static bool is_nearly_over(const struct retries *retries, uint64_t timeout_ns, uint64_t elapsed_ns)
+/* Returns true if at most RESERVE_NS, and at most half, of the timeout is left. */
+static bool is_near_timeout(const struct retries *retries, uint64_t timeout_ns, uint64_t elapsed_ns)
 {
     timeout_ns = MIN(timeout_ns, retries->timeout_ns);
     return elapsed_ns >= timeout_ns - MIN(RESERVE_NS, timeout_ns / 2);
 }
 
-static bool lets_streams_stay(const struct retries *retries, const struct retry_attempt *attempt,
-                              mono_ns now)
+/* Returns true during the period in which the host's streams are accepted; see STREAM_PERIOD_NS. */
+static bool is_accepting_streams(const struct retries *retries, const struct retry_attempt *attempt,
+                                 mono_ns now)
 {
     const struct connection *host = find_connection(retries, from_host(*attempt).connection);
-    return host != NULL && host->keeps_coming && (now - host->period_began) / STREAM_PERIOD_NS == 1;
+    return host != NULL && host->has_late_refusal &&
+           (now - host->period_began) / STREAM_PERIOD_NS == 1;
 }
 
 bool retries_may_refuse(const struct retries *retries, const struct retry_attempt *attempt,
@@ -215,23 +242,25 @@ bool retries_may_refuse(const struct retries *retries, const struct retry_attemp
 {
     const struct connection *connection = find_connection(retries, attempt->connection);
     int score = connection == NULL ? 0 : connection->score;
-    bool is_mobile = score > 0;
-    bool has_paused = now - attempt->started >= PAUSE_NS;
-    if (score <= SCORE_IMMOBILE ||
-        (attempt->is_stream && lets_streams_stay(retries, attempt, now))) {
+    bool has_other_endpoint = score > 0;
+    bool has_waited = now - attempt->started >= PAUSE_NS;
+    if (score <= SCORE_SINGLE_ENDPOINT ||
+        (attempt->is_stream && is_accepting_streams(retries, attempt, now))) {
         return false;
     }
+    /* The first refusal. A unary call on an undecided connection is held for PAUSE_NS before it. */
     if (attempt->refusals == 0) {
-        return has_paused || is_mobile || attempt->is_stream;
+        return has_waited || has_other_endpoint || attempt->is_stream;
     }
     if (attempt->is_stream) {
-        return has_paused && attempt->refusals < (is_mobile ? STREAM_REFUSALS_MAX : 2);
+        return has_waited && attempt->refusals < (has_other_endpoint ? STREAM_REFUSALS_MAX : 2);
     }
-    /* A third refusal may fail the call, which is no loss once calls would fail by waiting. */
-    return has_paused && is_mobile &&
+    /* Refuse a call again only if its client has another endpoint. A third refusal may fail the call, so it waits
+     * until the outage, or this attempt, has lasted almost a whole timeout. */
+    return has_waited && has_other_endpoint &&
            (attempt->refusals == 1 ||
-            is_nearly_over(retries, connection->timeout_ns, now - retries->began) ||
-            is_nearly_over(retries, attempt->deadline - attempt->started, now - attempt->started));
+            is_near_timeout(retries, connection->timeout_ns, now - retries->began) ||
+            is_near_timeout(retries, attempt->deadline - attempt->started, now - attempt->started));
 }
 
 static struct refusal *refusal_new(struct retries *retries, const struct retry_attempt *attempt,
@@ -251,7 +280,7 @@ static struct refusal *refusal_new(struct retries *retries, const struct retry_a
         .first_at = now,
         .timeout_ns = attempt->deadline - attempt->started,
         .is_stream = attempt->is_stream,
-        .is_evidence = !attempt->awaits_login && attempt->deadline > now + PAUSE_NS,
+        .may_vote = !attempt->awaits_login && attempt->deadline > now + PAUSE_NS,
         .has_deadline = attempt->deadline != UINT64_MAX,
     };
     list_init(&refusal->link);
@@ -264,12 +293,14 @@ static struct refusal *refusal_new(struct retries *retries, const struct retry_a
     return refusal;
 }
 
-static void note_absence(struct retries *retries, const struct retry_attempt *attempt, mono_ns now)
+/* Records a refused attempt, merged with indistinguishable ones, and expects its retry. */
+static void record_refusal(struct retries *retries, const struct retry_attempt *attempt,
+                           mono_ns now)
 {
     struct refusal *refusal = find_absent(retries, key_of(attempt, 0));
     refusal = refusal != NULL ? refusal : refusal_new(retries, attempt, now);
-    if (attempt->refusals >= refusal->ordinal) {
-        refusal->ordinal = (uint8_t)MIN(attempt->refusals + 1U, UINT8_MAX);
+    if (attempt->refusals >= refusal->refusal_count) {
+        refusal->refusal_count = (uint8_t)MIN(attempt->refusals + 1U, UINT8_MAX);
     }
     refusal->absent++;
     refusal->last_at = now;
@@ -277,24 +308,26 @@ static void note_absence(struct retries *retries, const struct retry_attempt *at
     list_add_tail(&retries->recent, &refusal->link);
 }
 
-static void note_stream(struct connection *host, mono_ns now)
+/* Updates the host's period after the refusal of a stream. */
+static void update_stream_period(struct connection *host, mono_ns now)
 {
     if (!host->has_period || now - host->period_began >= STREAM_PERIOD_NS) {
         host->has_period = true;
         host->period_began = now;
     }
-    host->keeps_coming = now - host->period_began >= STREAM_PERIOD_NS / 2;
+    host->has_late_refusal = now - host->period_began >= STREAM_PERIOD_NS / 2;
 }
 
 void retries_note_refusal(struct retries *retries, const struct retry_attempt *attempt, mono_ns now)
 {
-    note_absence(retries, attempt, now);
-    /* Without the pause, an equal call of another program on that host would be taken for this one. */
+    record_refusal(retries, attempt, now);
+    /* Record it for the host too, unless it is a unary call refused before PAUSE_NS: an equal call of another
+     * program on that host would then be mistaken for its retry. */
     if (attempt->is_stream || now - attempt->started >= PAUSE_NS) {
-        const struct retry_attempt of_host = from_host(*attempt);
-        note_absence(retries, &of_host, now);
+        const struct retry_attempt host_attempt = from_host(*attempt);
+        record_refusal(retries, &host_attempt, now);
         if (attempt->is_stream) {
-            note_stream(find_connection(retries, of_host.connection), now);
+            update_stream_period(find_connection(retries, host_attempt.connection), now);
         }
     }
 }
@@ -308,15 +341,15 @@ void retries_advance(struct retries *retries, mono_ns now)
 {
     while (has_older(&retries->recent, RETURN_NS, now)) {
         struct refusal *refusal = CONTAINER_OF(list_pop(&retries->recent), struct refusal, link);
-        list_add_tail(&retries->judged, &refusal->link);
-        if (refusal->is_evidence) {
-            judge(refusal);
+        list_add_tail(&retries->voted, &refusal->link);
+        if (refusal->may_vote) {
+            cast_vote(refusal);
         }
         if (!refusal->has_deadline) {
-            stop_expecting(retries, refusal); /* The program's next call would look the same. */
+            stop_expecting(retries, refusal); /* Its next call would look like a retry. */
         }
     }
-    while (has_older(&retries->judged, MEMORY_NS, now)) {
+    while (has_older(&retries->voted, RETENTION_NS, now)) {
         forget_oldest(retries);
     }
 }

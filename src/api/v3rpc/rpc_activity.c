@@ -1,6 +1,8 @@
 /* etcdcpb.Activity/Report: what this member and its clients do, for `etcdctl top` and `etcdctl diagnose`.
  *
- * A report has cumulative counters, which any number of observers can subtract. */
+ * on_report() first runs a Status request on behalf of the caller, and on_status() then builds the response: the
+ * status, members and leadership; optionally "usage", the load per client (net/usage.h); and optionally "evidence"
+ * for diagnosis (evidence.h). Usage counters are cumulative, so each tool computes rates from two reports. */
 #include "api/caller.h"
 #include "api/v3rpc/contend.h"
 #include "api/v3rpc/evidence.h"
@@ -13,12 +15,13 @@
 #define LATENCY_BUCKETS (SERVER_ANSWER_BOUNDS + 1)
 
 struct activity {
-    uint64_t instance;
+    uint64_t instance; /* the wall time of the start; a change shows that the counters were reset */
     mono_ns started;
 };
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
+/* Attributes the request to its client's usage, and counts it as a read or a write. */
 void api__account(const struct caller *caller, struct server_request *request)
 {
     enum request_kind kind = request->kind;
@@ -32,7 +35,7 @@ void api__account(const struct caller *caller, struct server_request *request)
     }
 }
 
-/* Both arrays must be zeroed. */
+/* Adds the server's latency histograms of key reads and key writes to the two arrays, which must be zeroed. */
 static void count_latencies(const struct api *api, uint64_t reads[LATENCY_BUCKETS],
                             uint64_t writes[LATENCY_BUCKETS])
 {
@@ -108,19 +111,22 @@ static Etcdcpb__Usage *write_usage(struct api *api, bool hides_clients, struct a
 
 /* ---- the report ------------------------------------------------------------------------------ */
 
+/* The state of one Report call. */
 struct report {
-    struct errand errand;
+    struct errand errand; /* runs the Status request for the call (contend.h) */
     bool wants_usage;
     bool wants_evidence;
     struct evidence_options evidence;
 };
 
+/* Adds the usage. Only an administrator gets the list of clients; others get the totals. */
 static void write_activity(const struct report *report, struct arena *arena,
                            Etcdcpb__ReportResponse *out)
 {
     struct api *api = report->errand.api;
     out->hides_clients =
         server_permits_admin(api->server, &report->errand.request.who) != STATUS_OK;
+    /* Update the counters of all accounts, and count the open connections. */
     out->connections = usage_book_settle(&api->usage);
     uint64_t watches = rpc_watch_count(api->watch); /* It also counts them for each account. */
     out->usage = write_usage(api, out->hides_clients, arena);
@@ -128,7 +134,7 @@ static void write_activity(const struct report *report, struct arena *arena,
     out->usage->total->watches = watches;
 }
 
-/* Returns NULL unless this member leads. */
+/* Returns how many member failures the cluster can tolerate, or NULL unless this member leads. */
 static Etcdcpb__FailureTolerance *write_tolerance(const struct api *api, struct arena *arena)
 {
     struct server_tolerance tolerance;
@@ -142,6 +148,7 @@ static Etcdcpb__FailureTolerance *write_tolerance(const struct api *api, struct 
     return out;
 }
 
+/* Adds the member list, and which of the peers that this member keeps a link to are reachable. */
 static void write_members(const struct api *api, struct arena *arena, Etcdcpb__ReportResponse *out)
 {
     Etcdserverpb__MemberListResponse *list = NULL;
@@ -176,7 +183,8 @@ static void on_status(struct errand *errand, enum status status)
         rpc__finish_status(errand->call, status);
         return;
     }
-    usage_charge(api->options.loop, NULL); /* An observer must not rank as a heavy client. */
+    /* Charge the following CPU time to no client, so that a monitoring tool does not rank as a heavy one. */
+    usage_charge(api->options.loop, NULL);
     struct arena scratch; /* The call's arena lasts until the client has read the response. */
     arena_init(&scratch);
     if (report->wants_usage) {
@@ -200,6 +208,7 @@ static void on_status(struct errand *errand, enum status status)
     server_join_settings(api->server, &join);
     reply.join = &join;
     struct slice bytes = pb_encode_arena(&reply, &scratch);
+    /* This fails the call if memory is too short for the response. */
     if (rpc__admit_report(errand->call, bytes.len)) {
         bytes.data = arena_dup(grpc_call_arena(errand->call), bytes.data, bytes.len);
         rpc__reply(errand->call, bytes);
@@ -239,7 +248,7 @@ struct activity *activity_new(struct api *api)
     struct activity *activity = NEW(struct activity);
     activity->instance = (uint64_t)env_now_wall(api->options.env);
     activity->started = loop_now(api->options.loop);
-    /* Warnings about the configuration and the bootstrap may quote tokens. */
+    /* Drop the warnings so far from the evidence: those about configuration and bootstrap may quote tokens. */
     log_recent_reset(log_recent_of(server_log(api->server)));
     return activity;
 }

@@ -3,7 +3,10 @@
  * a digest under a random key of this process, so the next login with it needs no hash and no wait.
  *
  * Users and permissions are checked when a request arrives, and again when it leaves the queue. So a client that may
- * not add a user causes no hashing, and a user who was deleted meanwhile gets no token. */
+ * not add a user causes no hashing, and a user who was deleted meanwhile gets no token.
+ *
+ * The steps: rpc__password_hash() completes the request if it needs no hash, and otherwise queues it; on_run() runs
+ * bcrypt on the pool; on_done() rewrites the request without the plain password; finish() returns it to rpc.c. */
 #include "api/v3rpc/rpc_priv.h"
 
 #include "api/password_turn.h"
@@ -16,13 +19,14 @@
 
 /* Memory that a waiting request takes in addition to its message. */
 #define WAITING_CALL_BYTES ((uint64_t)4096)
-#define KNOWN_COUNT 1024
+#define CACHE_SIZE 1024
 #define NAME_LOGGED_MAX ((size_t)256)
 #define RANDOM_TEXT_LEN 23 /* the random part of a token: 131 bits; upstream uses 16 characters */
 
+/* The cache of verified passwords. */
 struct passwords {
-    uint8_t key[SHA256_LEN];
-    uint8_t known[KNOWN_COUNT][SHA256_LEN]; /* a ring buffer of verified digests */
+    uint8_t key[SHA256_LEN]; /* random, so that the digests are useless outside this process */
+    uint8_t known[CACHE_SIZE][SHA256_LEN]; /* a ring buffer of verified digests */
     size_t next;
 };
 
@@ -36,8 +40,8 @@ struct rpc_password {
     struct slice stored; /* for a login: the hash to compare with */
     uint8_t salt[PASSWORD_SALT_LEN];
     unsigned cost;
-    struct buf hashed; /* for a new password: its hash, made with `salt` and `cost` */
-    bool is_good;
+    struct buf hashed;          /* for a new password: its hash, made with `salt` and `cost` */
+    bool has_succeeded;         /* The password matched, or was hashed without an error. */
     uint8_t digest[SHA256_LEN]; /* of stored and password */
 };
 
@@ -64,7 +68,7 @@ bool rpc__has_password(enum request_kind kind)
 
 /* ---- rewriting the request for the Raft log -------------------------------------------------- */
 
-static void replace(struct server_request *request, const void *message)
+static void replace_message(struct server_request *request, const void *message)
 {
     request->message = message;
     request->encoded = pb_encode_arena(message, request->arena);
@@ -85,6 +89,7 @@ static char *random_text(struct api *api, struct arena *arena)
     return random_part;
 }
 
+/* Replaces a verified login with the internal request that issues its token, which has no password. */
 static void replace_login(struct api *api, struct server_request *request)
 {
     const Etcdserverpb__AuthenticateRequest *login = request->message;
@@ -96,12 +101,14 @@ static void replace_login(struct api *api, struct server_request *request)
     char *random_part = random_text(api, request->arena);
     out->simple_token = random_part;
     request->letters = NULL;
+    /* If no member is upstream etcd, the Raft log gets only a digest of the token. The token's random part stays in
+     * request->letters, for the response. */
     if (server_hides_tokens(api->server)) {
         request->letters = random_part;
         out->simple_token = arena_alloc(request->arena, TOKEN_DIGEST_LEN + 1);
         tokens_digest(slice_str(random_part), out->simple_token);
     }
-    replace(request, out);
+    replace_message(request, out);
 }
 
 /* Replaces the client's password with `hashed`, a hash in base64.
@@ -119,18 +126,18 @@ static void replace_password(struct api *api, struct server_request *request, co
             arena_dup(request->arena, request->message, sizeof(*out));
         out->password = random_text(api, request->arena);
         out->hashedpassword = copy;
-        replace(request, out);
+        replace_message(request, out);
     } else {
         Etcdserverpb__AuthUserChangePasswordRequest *out =
             arena_dup(request->arena, request->message, sizeof(*out));
         out->password = random_text(api, request->arena);
         out->hashedpassword = copy;
-        replace(request, out);
+        replace_message(request, out);
     }
 }
 
 /* Compatibility: upstream logs the client's error with the prefix "auth:" instead of "etcdserver:". */
-#define FAILED_LOGGED "auth: authentication failed, invalid user ID or password"
+#define AUTH_FAILED_LOG_TEXT "auth: authentication failed, invalid user ID or password"
 
 /* Completes the password step. A failed login is logged with upstream's message, which operators search for to
  * detect password guessing. */
@@ -142,10 +149,10 @@ static void finish(struct rpc_password *password, enum status status)
         const Etcdserverpb__AuthenticateRequest *login = password->message;
         struct slice name = slice_str(login->name);
         name.len = MIN(name.len, NAME_LOGGED_MAX);
-        LOG_WARN(
-            server_log(api->server), "invalid authentication was requested",
-            log_slice("user", name),
-            log_error(status == STATUS_AUTH_FAILED ? FAILED_LOGGED : status_row(status)->text));
+        LOG_WARN(server_log(api->server), "invalid authentication was requested",
+                 log_slice("user", name),
+                 log_error(status == STATUS_AUTH_FAILED ? AUTH_FAILED_LOG_TEXT
+                                                        : status_row(status)->text));
     }
     rpc__password_done(api, request, status);
 }
@@ -155,23 +162,23 @@ static void finish(struct rpc_password *password, enum status status)
 static void on_run(struct password_turn *turn)
 {
     struct rpc_password *password = CONTAINER_OF(turn, struct rpc_password, turn);
-    password->is_good = password->request->kind == REQUEST_AUTHENTICATE
-                            ? password_matches(password->password, password->stored)
-                            : password_hash(password->password, password->cost, password->salt,
-                                            &password->hashed) == ERR_OK;
+    password->has_succeeded = password->request->kind == REQUEST_AUTHENTICATE
+                                  ? password_matches(password->password, password->stored)
+                                  : password_hash(password->password, password->cost,
+                                                  password->salt, &password->hashed) == ERR_OK;
 }
 
 void api__password_remember(struct api *api, const uint8_t digest[SHA256_LEN])
 {
     struct passwords *passwords = api->passwords;
     memcpy(passwords->known[passwords->next], digest, SHA256_LEN);
-    passwords->next = (passwords->next + 1) % KNOWN_COUNT;
+    passwords->next = (passwords->next + 1) % CACHE_SIZE;
 }
 
 bool api__password_is_known(const struct api *api, const uint8_t digest[SHA256_LEN])
 {
     const struct passwords *passwords = api->passwords;
-    for (size_t i = 0; i < KNOWN_COUNT; i++) {
+    for (size_t i = 0; i < CACHE_SIZE; i++) {
         if (memcmp(passwords->known[i], digest, SHA256_LEN) == 0) {
             return true;
         }
@@ -184,7 +191,7 @@ static void on_done(struct password_turn *turn)
     struct rpc_password *password = CONTAINER_OF(turn, struct rpc_password, turn);
     struct api *api = password->api;
     enum status status = STATUS_OK;
-    if (!password->is_good) {
+    if (!password->has_succeeded) {
         status = STATUS_AUTH_FAILED;
     } else if (password->request->kind == REQUEST_AUTHENTICATE) {
         api__password_remember(api, password->digest);
@@ -211,7 +218,8 @@ void api__password_digest(const struct api *api, struct slice stored, const char
     sha256_free(&sha);
 }
 
-/* Sets *out to the password to hash or compare, or to NULL if there is none.
+/* Checks that the user exists (for a login) or that the caller is an administrator. Sets *out to the password to
+ * hash or compare, or to NULL if there is none, and for a login *stored to the user's hash.
  *
  * Compatibility: the two requests treat an empty password differently. UserAdd hashes it like any
  * other and ignores hashedPassword. UserChangePassword stores hashedPassword instead, and if that is
@@ -236,7 +244,7 @@ static enum status password_of(struct api *api, struct server_request *request,
 }
 
 /* Finishes a request that is rejected or needs no hash, and returns true. Returns false if a hash is needed. */
-static bool is_settled(struct password_turn *turn)
+static bool finish_if_no_hash_needed(struct password_turn *turn)
 {
     struct rpc_password *password = CONTAINER_OF(turn, struct rpc_password, turn);
     struct api *api = password->api;
@@ -249,10 +257,11 @@ static bool is_settled(struct password_turn *turn)
     }
     if (status == STATUS_OK && is_login) {
         api__password_digest(api, password->stored, password->password, password->digest);
+        /* The queue groups equal passwords by the start of their digest. */
         memcpy(&turn->password, password->digest, sizeof(turn->password));
         if (api__password_is_known(api, password->digest)) {
             replace_login(api, request);
-            password->password = NULL;
+            password->password = NULL; /* cached: no hash is needed */
         }
     }
     if (status == STATUS_OK && password->password != NULL) {
@@ -282,7 +291,7 @@ struct rpc_password *rpc__password_new(struct grpc_call *call, struct server_req
     password->turn = (struct password_turn){
         .run = on_run,
         .done = on_done,
-        .is_settled = is_settled,
+        .finish_if_no_hash_needed = finish_if_no_hash_needed,
         .bytes = WAITING_CALL_BYTES + 2 * request->encoded.len, /* as bytes, and decoded */
         .is_admin = permit_admin(server_machine(api->server), &(struct identity){.user = user}) ==
                     STATUS_OK,
@@ -301,8 +310,9 @@ void rpc__password_hash(struct rpc_password *password)
 {
     struct api *api = password->api;
     struct server_request *request = password->request;
-    request->message = password->message;
-    if (is_settled(&password->turn) || password_turn_take(api->password_turns, &password->turn)) {
+    request->message = password->message; /* A repeated check starts from the client's message. */
+    if (finish_if_no_hash_needed(&password->turn) ||
+        password_turn_take(api->password_turns, &password->turn)) {
         return;
     }
     request->text = arena_printf(request->arena,

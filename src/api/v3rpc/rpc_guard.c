@@ -1,4 +1,5 @@
-/* Ends long-lived calls whose user is deleted or loses the permission (struct rpc_guard).
+/* Ends long-lived calls whose user is deleted or loses the permission. Such a call registers a guard (struct
+ * rpc_guard) with the permissions that it needs. A guard that fails moves from the list `valid` to `revoked`.
  *
  * The server reports each change of users and roles right after it is applied, and every guard is
  * evaluated then. So a permission that is revoked and granted again, or a user who is deleted and
@@ -6,12 +7,14 @@
  * applying, so that is left to a task. */
 #include "api/v3rpc/rpc_priv.h"
 
-static enum status evaluate(const struct rpc_guard *guard)
+/* Returns STATUS_OK if the call's user still has the permissions, and otherwise the error for the call. */
+static enum status check_permissions(const struct rpc_guard *guard)
 {
     const struct server *server = guard->api->server;
     const struct rpc_need *need = &guard->need;
     if (!server_auth_is_enabled(server)) {
-        /* The call began with authentication, so its client may have no certificate. One that has can repeat it. */
+        /* Authentication is off. With --client-cert-optional, a call that has a user may come from a client without
+         * a certificate, which is no longer allowed. End the call; a client with a certificate can repeat it. */
         bool may_be_anonymous =
             guard->api->config->client_tls.client_cert_optional && guard->who->user.len > 0;
         return may_be_anonymous ? STATUS_REAUTHENTICATE : STATUS_OK;
@@ -33,10 +36,12 @@ static enum status evaluate(const struct rpc_guard *guard)
     return status;
 }
 
+/* Revokes the guard if it no longer holds. `has_gap` means that this member has skipped changes of users, so the
+ * same name may now be another user, and the client must authenticate again. */
 static void recheck(struct rpc_guard *guard, bool has_gap)
 {
     struct api *api = guard->api;
-    guard->status = evaluate(guard);
+    guard->status = check_permissions(guard);
     if (guard->status == STATUS_OK && has_gap && server_auth_is_enabled(api->server)) {
         guard->status = STATUS_REAUTHENTICATE;
     }

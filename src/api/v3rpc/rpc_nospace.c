@@ -1,16 +1,20 @@
-/* Stores a limit or a quota while a NOSPACE alarm is active, so that the operator can throttle the client that fills
- * the database.
+/* Stores a limit or a quota (a put under RULE_PREFIX) while a NOSPACE alarm is active, so that the operator can
+ * throttle the client that fills the database.
  *
  * Every release refuses a put under that alarm when it applies the entry. An exception there would make members of
- * different releases, or two replays of one WAL, diverge. So the refused put is proposed again between ordinary
- * entries: those before it disarm the alarms, and those after it raise them again. All are submitted together on one
- * flow, which keeps their order. The refusal was an entry too, so the list of alarms is current.
+ * different releases, or two replays of one WAL, diverge. So after such a refusal, rpc__resubmit_rule() proposes:
+ *   1. a deactivation of each NOSPACE alarm;
+ *   2. the put again;
+ *   3. an activation of each of those alarms.
+ * All are submitted together with the put's flow (client and connection), within which proposals keep their order.
+ * The refused put was itself an applied entry, so this member's list of alarms is current.
  *
- * A member without space refuses its clients' writes even without an alarm, and raises its own again if a crash or an
- * election loses the last entries.
+ * If a crash or an election loses step 3, a member without space still refuses its clients' writes, and raises its
+ * own alarm again.
  *
- * A disarm that commits between the refusal and the last entries is undone, because no entry can raise an alarm
- * conditionally. Waiting for the outcome of our own disarm would admit all writes for a whole commit. */
+ * Known race: step 3 also undoes an operator's `alarm disarm` that commits after the refusal and before step 3,
+ * because no entry can raise an alarm conditionally. Waiting for the outcome of step 1 instead would admit all
+ * writes for a whole commit. */
 #include "api/v3rpc/rpc_priv.h"
 
 #include "machine/machine.h"
@@ -19,7 +23,8 @@
 /* A client can raise alarms for invented members. With more than this many, the put stays refused. */
 #define ALARMS_MAX 32
 
-/* It outlives a canceled call, so that the alarm is raised again in any case. */
+/* One request of step 1 or 3. It has its own memory and outlives a canceled call, so that the alarm is raised again
+ * in any case. */
 struct alarm_change {
     struct server_request request;
     struct arena arena;
@@ -40,6 +45,7 @@ static void alarm_change_done(struct server_request *request)
     mem_free(change);
 }
 
+/* Submits `action` for each active NOSPACE alarm. */
 static void change_alarms(struct api *api, struct flow flow,
                           Etcdserverpb__AlarmRequest__AlarmAction action)
 {
@@ -71,13 +77,15 @@ bool rpc__resubmit_rule(struct api *api, struct server_request *request)
 {
     const Etcdserverpb__PutRequest *put = request->message;
     ASSERT(request->status == STATUS_NO_SPACE);
-    /* A put that Raft never had was refused for a disk without any reserve. */
+    /* Only a valid rule that was refused when applied qualifies. A put that never reached Raft was refused for lack
+     * of space on the disk itself. */
     if (request->kind != REQUEST_PUT || !request->is_in_raft || api->lasting.is_stopping ||
         !rule_is_valid(pb_bytes(put->key), pb_bytes(put->value), put->lease) ||
         alarms_count(server_machine(api->server)->alarms) > ALARMS_MAX) {
         return false;
     }
-    /* The alarms change in the member's name, and the user may have lost its role since the put was admitted. */
+    /* Check the permission again: the alarm requests run with the member's own identity, and the user may have lost
+     * the role root since the put was admitted. */
     if (server_permits_admin(api->server, &request->who) != STATUS_OK) {
         return false;
     }

@@ -27,9 +27,9 @@ struct range_stream {
     struct server_request request;
     struct grpc_call *call;
     struct timer pump_timer;
-    struct rpc_guard guard; /* while is_reading */
+    struct rpc_guard guard; /* ends the stream if the user loses the permission; while is_reading */
     bool is_reading;        /* request.source is open */
-    uint64_t left;          /* bytes of the reply that are still to be read */
+    uint64_t unread_bytes;  /* bytes of the reply that are still to be read */
     /* the encoded header field, in the arena; empty until it has been read */
     struct slice header;
 
@@ -43,11 +43,11 @@ struct range_stream {
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-/* Prepends the tag and length of range_response to [from, to), and moves `from` back. The length includes `more`
- * bytes that are stored elsewhere. */
-static void put_head(struct range_stream *stream, size_t more)
+/* Prepends the tag and length of range_response to [from, to), and moves `from` back. The length includes
+ * `extra_len` bytes that are stored elsewhere. */
+static void prepend_field_head(struct range_stream *stream, size_t extra_len)
 {
-    size_t len = stream->to - stream->from + more;
+    size_t len = stream->to - stream->from + extra_len;
     ASSERT(stream->from >= HEAD_MAX);
     stream->from -= pbwire_head_size(RANGE_RESPONSE_FIELD, len);
     pbwire_put_head(stream->bytes + stream->from, RANGE_RESPONSE_FIELD, len);
@@ -65,15 +65,16 @@ static void send_buffer(struct range_stream *stream, size_t end)
     grpc_call_send_chunks(stream->call, &chunk, 1);
 }
 
-static void buffer_new(struct range_stream *stream, size_t cap, struct slice begin)
+/* Gives the stream a new buffer with `cap` bytes, which starts with a copy of `initial`. The old one is not freed. */
+static void buffer_new(struct range_stream *stream, size_t cap, struct slice initial)
 {
     uint8_t *bytes = mem_alloc(HEAD_MAX + cap);
-    if (begin.len > 0) {
-        memcpy(bytes + HEAD_MAX, begin.data, begin.len);
+    if (initial.len > 0) {
+        memcpy(bytes + HEAD_MAX, initial.data, initial.len);
     }
     stream->bytes = bytes;
     stream->from = HEAD_MAX;
-    stream->to = HEAD_MAX + begin.len;
+    stream->to = HEAD_MAX + initial.len;
     stream->cap = HEAD_MAX + cap;
 }
 
@@ -84,15 +85,17 @@ static size_t field_end(const struct range_stream *stream, size_t from)
     uint64_t tag = 0;
     uint64_t len = 0;
     enum err err = ERR_OK;
-    const uint8_t *at = pbwire_get_varint(stream->bytes + from, end, &tag, &err);
-    at = at == NULL ? NULL : pbwire_get_varint(at, end, &len, &err);
-    if (at != NULL && (tag & 7) != PBWIRE_BYTES) {
+    const uint8_t *pos = pbwire_get_varint(stream->bytes + from, end, &tag, &err);
+    pos = pos == NULL ? NULL : pbwire_get_varint(pos, end, &len, &err);
+    /* The low three bits of a tag are the wire type. */
+    if (pos != NULL && (tag & 7) != PBWIRE_BYTES) {
         len = 0; /* `more` or `count`: the varint was the value, not a length */
     }
-    return at == NULL || len > (uint64_t)(end - at) ? 0
-                                                    : (size_t)(at - stream->bytes) + (size_t)len;
+    return pos == NULL || len > (uint64_t)(end - pos) ? 0
+                                                      : (size_t)(pos - stream->bytes) + (size_t)len;
 }
 
+/* Moves the header field out of the buffer into stream->header, once it has been read completely. */
 static void take_header(struct range_stream *stream)
 {
     size_t end = field_end(stream, stream->from);
@@ -113,6 +116,7 @@ static void send_rows(struct range_stream *stream)
     uint8_t *bytes = stream->bytes;
     size_t to = stream->to;
     size_t end = stream->from;
+    /* Find the end of the last complete row that does not reach the end of the buffer. */
     for (size_t next = field_end(stream, end); next != 0 && next < to;) {
         end = next;
         next = field_end(stream, end);
@@ -123,10 +127,11 @@ static void send_rows(struct range_stream *stream)
         mem_free(bytes);
         return;
     }
+    /* Send the old buffer through a copy of the stream, while the stream continues with a new one. */
     struct range_stream rows = *stream;
     rows.to = end;
     buffer_new(stream, MAX(MESSAGE_BYTES, 2 * rest.len), rest);
-    put_head(&rows, 0);
+    prepend_field_head(&rows, 0);
     send_buffer(&rows, end);
 }
 
@@ -151,11 +156,11 @@ static void send_last(struct range_stream *stream)
     memcpy(stream->bytes + stream->to, rest.data, rest.len);
     stream->to += rest.len;
     mem_free(bytes);
-    put_head(stream, 0);
+    prepend_field_head(stream, 0);
     send_buffer(stream, stream->to);
 }
 
-static void fail(struct range_stream *stream)
+static void fail_read(struct range_stream *stream)
 {
     /* Either the client was so slow that compaction did not wait for it, or the server is stopping. */
     const struct api *api = rpc__api(stream->call);
@@ -171,6 +176,7 @@ static void range_stream_revoked(struct rpc_guard *guard)
     rpc__finish_status(stream->call, guard->status);
 }
 
+/* Schedules pump() for the next event-loop iteration. */
 static void pump_soon(void *ctx)
 {
     struct range_stream *stream = ctx;
@@ -182,13 +188,13 @@ static void pump(struct range_stream *stream)
 {
     const struct reply_source *source = &stream->request.source;
     if (stream->guard.status != STATUS_OK) {
-        return; /* range_stream_revoked() is due */
+        return; /* The permission is lost; range_stream_revoked() will end the call. */
     }
-    while (stream->left > 0 && grpc_call_writable(stream->call)) {
+    while (stream->unread_bytes > 0 && grpc_call_writable(stream->call)) {
         size_t room = stream->cap - stream->to;
         size_t len = 0;
         struct errbuf why;
-        room = room < stream->left ? room : (size_t)stream->left;
+        room = room < stream->unread_bytes ? room : (size_t)stream->unread_bytes;
         if (!admission_may_take(rpc__api(stream->call)->options.admission, room, &why)) {
             end_reading(stream);
             rpc__finish(stream->call, GRPC_RESOURCE_EXHAUSTED, why.text);
@@ -196,23 +202,24 @@ static void pump(struct range_stream *stream)
         }
         enum err err = source->fill(source->ctx, stream->bytes + stream->to, room, &len);
         if (err == ERR_AGAIN) {
+            /* Resume when the rows have been read from the disk, or else in the next iteration. */
             if (!source->wait(source->ctx, pump_soon, stream)) {
                 pump_soon(stream);
             }
             return;
         }
         if (err != ERR_OK) {
-            fail(stream);
+            fail_read(stream);
             return;
         }
         stream->to += len;
-        stream->left -= len;
+        stream->unread_bytes -= len;
         take_header(stream);
-        if (stream->left > 0 && stream->to == stream->cap) {
+        if (stream->unread_bytes > 0 && stream->to == stream->cap) {
             send_rows(stream);
         }
     }
-    if (stream->left == 0) {
+    if (stream->unread_bytes == 0) {
         send_last(stream);
         end_reading(stream);
         rpc__finish(stream->call, GRPC_OK, NULL);
@@ -236,12 +243,12 @@ static void on_done(struct server_request *request)
         rpc__guard_begin(rpc__api(stream->call), &stream->guard, &request->who, &need,
                          range_stream_revoked);
         stream->is_reading = true;
-        stream->left = request->source.len;
+        stream->unread_bytes = request->source.len;
         buffer_new(stream, MESSAGE_BYTES, SLICE_EMPTY);
         pump(stream);
     } else {
         buffer_new(stream, request->reply.len, request->reply);
-        put_head(stream, 0);
+        prepend_field_head(stream, 0);
         send_buffer(stream, stream->to);
         rpc__finish(stream->call, GRPC_OK, NULL);
     }
@@ -251,7 +258,7 @@ static void on_done(struct server_request *request)
 
 /* Returns upstream 3.7's error message if it rejects the request, or NULL. Compatibility: a sort target without an
  * order is accepted. It sorts the whole response, as in a Range, whereas upstream sorts each message separately. */
-static const char *unsupported(const Etcdserverpb__RangeRequest *range)
+static const char *unsupported_reason(const Etcdserverpb__RangeRequest *range)
 {
     bool is_ordinary = range->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE ||
                        (range->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND &&
@@ -277,8 +284,8 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     }
     const Etcdserverpb__RangeRequest *range = message;
     status = status == STATUS_OK ? check_range(range) : status;
-    if (status == STATUS_OK && unsupported(range) != NULL) {
-        rpc__finish(call, GRPC_UNIMPLEMENTED, unsupported(range));
+    if (status == STATUS_OK && unsupported_reason(range) != NULL) {
+        rpc__finish(call, GRPC_UNIMPLEMENTED, unsupported_reason(range));
         return;
     }
     struct range_stream *stream = ARENA_NEW(arena, struct range_stream);

@@ -1,14 +1,16 @@
-/* etcdcpb.Rules/List: the limits and quotas that this member enforces, for `etcdctl limit` and `etcdctl quota`. */
+/* etcdcpb.Rules/List: the limits and quotas that this member enforces, for `etcdctl limit` and `etcdctl quota`.
+ *
+ * The call first waits for a read index, so that the list is linearizable. An administrator gets all rules. */
 #include "api/v3rpc/contend.h"
 
 #include "etcdc.pb-c.h"
 
 struct rules_call {
-    struct errand errand;
-    bool accepts_own;
+    struct errand errand; /* runs server requests for the call (contend.h) */
+    bool accepts_own; /* Another user gets the quotas of its own prefixes instead of an error. */
 };
 
-static void rules_on_caught_up(struct errand *errand, enum status status)
+static void rules_on_read_index(struct errand *errand, enum status status)
 {
     struct buf reply = {0};
     const struct identity *viewer = NULL;
@@ -25,9 +27,10 @@ static void rules_on_caught_up(struct errand *errand, enum status status)
         return;
     }
     limits_write_rules(&errand->api->limits, viewer, &reply);
+    /* This fails the call if memory is too short for the response. */
     if (rpc__admit_report(errand->call, reply.len)) {
-        const void *kept = arena_dup(grpc_call_arena(errand->call), reply.data, reply.len);
-        rpc__reply(errand->call, slice_of(kept, reply.len));
+        const void *copy = arena_dup(grpc_call_arena(errand->call), reply.data, reply.len);
+        rpc__reply(errand->call, slice_of(copy, reply.len));
     }
     buf_fini(&reply);
 }
@@ -49,7 +52,7 @@ static void rules_on_message(struct grpc_call *call, struct slice bytes)
     rules->accepts_own = request->accepts_own;
     errand_init(errand, call);
     grpc_call_set_data(call, errand);
-    errand_catch_up(errand, rules_on_caught_up);
+    errand_catch_up(errand, rules_on_read_index);
 }
 
 const struct grpc_handler rpc__rules_handler = {.message = rules_on_message,

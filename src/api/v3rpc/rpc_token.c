@@ -11,7 +11,7 @@ struct rpc_token_wait {
     struct server_request request;
     struct arena arena;
     struct grpc_call *call; /* NULL: the call no longer waits */
-    rpc_token_fn *due;
+    rpc_token_fn *due;      /* called when the wait ends */
 };
 
 /* A call whose first event is held back. Lives in the call's arena. */
@@ -22,7 +22,9 @@ struct held_call {
     struct rpc_token_wait *wait;
 };
 
-/* The server would refuse a request without a user too, but not if authentication is disabled before it gets there. */
+/* Restricts a client that --client-cert-optional has let in without a certificate: it needs authentication to be
+ * enabled, and a token except for a login or AuthStatus. The server would also refuse a request without a user, but
+ * not if authentication is disabled before the request gets there. */
 enum status rpc__check_anonymous(struct grpc_call *call)
 {
     const struct api *api = rpc__api(call);
@@ -52,6 +54,7 @@ enum status rpc__who_in(struct grpc_call *call, struct arena *arena, struct iden
         return rpc__check_anonymous(call); /* any token is ignored */
     }
     struct slice token = grpc_call_token(call);
+    /* Without a token, the user is the common name of the client certificate. */
     if (token.len == 0 && api->config->client_tls.client_cert_auth) {
         out->user = grpc_call_common_name(call);
         out->auth_revision = out->user.len == 0 ? 0 : server_auth_revision(api->server);
@@ -75,12 +78,15 @@ static void on_token_applied(struct server_request *request)
     mem_free(wait);
 }
 
+/* Returns true if an unavailable member may fail the wait, so that the client fails over (rpc_failover.c). */
 static bool token_wait_may_refuse(const struct server_request *request)
 {
     struct grpc_call *call = CONTAINER_OF_CONST(request, struct rpc_token_wait, request)->call;
     return call == NULL || rpc__may_refuse(call);
 }
 
+/* Returns NULL unless the token was issued by an entry that this member has not applied. Otherwise submits an
+ * AuthStatus request, only for its read index, and calls due() when that completes. */
 struct rpc_token_wait *rpc__await_token(struct grpc_call *call, rpc_token_fn *due)
 {
     struct api *api = rpc__api(call);
@@ -105,6 +111,7 @@ struct rpc_token_wait *rpc__await_token(struct grpc_call *call, rpc_token_fn *du
     return wait;
 }
 
+/* Detaches the call from its wait, which frees itself when its request completes. */
 void rpc__forget_token(struct rpc_token_wait **wait)
 {
     if (*wait != NULL) {
@@ -115,7 +122,7 @@ void rpc__forget_token(struct rpc_token_wait **wait)
 
 /* ---- calls that are held back ---------------------------------------------------------------- */
 
-static struct held_call *held_of(struct grpc_call *call)
+static struct held_call *find_held(struct grpc_call *call)
 {
     LIST_FOR_EACH (&rpc__api(call)->held_calls, link) {
         struct held_call *held = CONTAINER_OF(link, struct held_call, link);
@@ -133,9 +140,10 @@ static void finish_held(struct grpc_call *call, enum status status)
     rpc__finish_status(call, status);
 }
 
-static void on_due(struct grpc_call *call, enum status status)
+/* Passes the held message to the method's handler, or fails the call if the wait has failed. */
+static void on_token_wait_done(struct grpc_call *call, enum status status)
 {
-    struct held_call *held = held_of(call);
+    struct held_call *held = find_held(call);
     list_del(&held->link);
     if (status == STATUS_OK) {
         rpc__method(call)->handler->message(call, held->message);
@@ -146,7 +154,7 @@ static void on_due(struct grpc_call *call, enum status status)
 
 static void on_message(struct grpc_call *call, struct slice message)
 {
-    struct rpc_token_wait *wait = rpc__await_token(call, on_due);
+    struct rpc_token_wait *wait = rpc__await_token(call, on_token_wait_done);
     if (wait == NULL) {
         rpc__method(call)->handler->message(call, message);
         return;
@@ -160,7 +168,7 @@ static void on_message(struct grpc_call *call, struct slice message)
 
 static void on_cancel(struct grpc_call *call, enum grpc_status why)
 {
-    struct held_call *held = held_of(call);
+    struct held_call *held = find_held(call);
     if (held == NULL) {
         rpc__method(call)->handler->cancel(call, why);
         return;

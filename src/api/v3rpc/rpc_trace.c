@@ -28,7 +28,7 @@ struct attributes {
     size_t count;
 };
 
-static void add(struct attributes *attributes, struct span_attribute attribute)
+static void add_attribute(struct attributes *attributes, struct span_attribute attribute)
 {
     ASSERT(attributes->count < ATTRIBUTES_MAX);
     attributes->items[attributes->count++] = attribute;
@@ -39,13 +39,14 @@ static struct slice bytes_of(ProtobufCBinaryData data)
     return slice_of(data.data, data.len);
 }
 
-/* Returns NULL if the call is not sampled. The first use decides that. */
+/* Returns the call's trace, or NULL if it is not sampled. The first use makes the sampling decision and stores it in
+ * the call; the address of `unsampled` stands for "no". */
 static const struct call_trace *trace_of(struct grpc_call *call)
 {
     static const struct call_trace unsampled;
-    const struct call_trace *known = grpc_call_trace(call);
-    if (known != NULL) {
-        return known == &unsampled ? NULL : known;
+    const struct call_trace *stored = grpc_call_trace(call);
+    if (stored != NULL) {
+        return stored == &unsampled ? NULL : stored;
     }
     struct tracer *tracer = rpc__api(call)->options.tracer;
     struct slice parent = SLICE_EMPTY;
@@ -72,15 +73,15 @@ static const struct call_trace *trace_of(struct grpc_call *call)
 static const char *describe_range(const Etcdserverpb__RangeRequest *range, bool is_stream,
                                   struct attributes *out)
 {
-    add(out, span_text("range_begin", bytes_of(range->key)));
-    add(out, span_text("range_end", bytes_of(range->range_end)));
-    add(out, span_int("rev", range->revision));
-    add(out, span_int("limit", range->limit));
-    add(out, span_bool("count_only", range->count_only));
+    add_attribute(out, span_text("range_begin", bytes_of(range->key)));
+    add_attribute(out, span_text("range_end", bytes_of(range->range_end)));
+    add_attribute(out, span_int("rev", range->revision));
+    add_attribute(out, span_int("limit", range->limit));
+    add_attribute(out, span_bool("count_only", range->count_only));
     if (is_stream) {
         return "range_streaming";
     }
-    add(out, span_bool("keys_only", range->keys_only));
+    add_attribute(out, span_bool("keys_only", range->keys_only));
     return "range";
 }
 
@@ -121,15 +122,16 @@ static void describe_txn(const Etcdserverpb__TxnRequest *txn, bool is_read_only,
             first_lease = op->request_put->lease;
         }
     }
-    add(out, span_text("compare_first_key",
-                       txn->n_compare > 0 ? bytes_of(txn->compare[0]->key) : SLICE_EMPTY));
-    add(out, span_text("success_first_key", first_key));
-    add(out, span_text("success_first_type", slice_str(first_type)));
-    add(out, span_int("success_first_lease", first_lease));
-    add(out, span_int("compare_len", (int64_t)txn->n_compare));
-    add(out, span_int("success_len", (int64_t)txn->n_success));
-    add(out, span_int("failure_len", (int64_t)txn->n_failure));
-    add(out, span_bool("read_only", is_read_only));
+    add_attribute(out,
+                  span_text("compare_first_key",
+                            txn->n_compare > 0 ? bytes_of(txn->compare[0]->key) : SLICE_EMPTY));
+    add_attribute(out, span_text("success_first_key", first_key));
+    add_attribute(out, span_text("success_first_type", slice_str(first_type)));
+    add_attribute(out, span_int("success_first_lease", first_lease));
+    add_attribute(out, span_int("compare_len", (int64_t)txn->n_compare));
+    add_attribute(out, span_int("success_len", (int64_t)txn->n_success));
+    add_attribute(out, span_int("failure_len", (int64_t)txn->n_failure));
+    add_attribute(out, span_bool("read_only", is_read_only));
 }
 
 /* Returns the name of the request's span, or NULL if upstream has none for its kind. */
@@ -146,42 +148,42 @@ static const char *describe_request(const struct server_request *request, bool i
     }
     if (kind == REQUEST_PUT) {
         const Etcdserverpb__PutRequest *put = request->message;
-        add(out, span_text("key", bytes_of(put->key)));
+        add_attribute(out, span_text("key", bytes_of(put->key)));
         return "put";
     }
     if (kind == REQUEST_DELETE_RANGE) {
         const Etcdserverpb__DeleteRangeRequest *range = request->message;
-        add(out, span_text("range_begin", bytes_of(range->key)));
-        add(out, span_text("range_end", bytes_of(range->range_end)));
+        add_attribute(out, span_text("range_begin", bytes_of(range->key)));
+        add_attribute(out, span_text("range_end", bytes_of(range->range_end)));
         return "delete_range";
     }
     if (kind == REQUEST_COMPACT) {
         const Etcdserverpb__CompactionRequest *compaction = request->message;
-        add(out, span_bool("is_physical", compaction->physical));
-        add(out, span_int("rev", compaction->revision));
+        add_attribute(out, span_bool("is_physical", compaction->physical));
+        add_attribute(out, span_int("rev", compaction->revision));
         return "compact";
     }
     if (kind == REQUEST_LEASE_GRANT) {
         const Etcdserverpb__LeaseGrantRequest *grant = request->message;
-        add(out, span_int("id", grant->id));
-        add(out, span_int("ttl", grant->ttl));
+        add_attribute(out, span_int("id", grant->id));
+        add_attribute(out, span_int("ttl", grant->ttl));
         return "lease_grant";
     }
     if (kind == REQUEST_LEASE_REVOKE) {
         const Etcdserverpb__LeaseRevokeRequest *revoke = request->message;
-        add(out, span_int("id", revoke->id));
+        add_attribute(out, span_int("id", revoke->id));
         return "lease_revoke";
     }
     if (kind == REQUEST_LEASE_RENEW) {
         const Etcdserverpb__LeaseKeepAliveRequest *renewal = request->message;
-        add(out, span_int("id", renewal->id));
+        add_attribute(out, span_int("id", renewal->id));
         return "lease_renew";
     }
     return NULL;
 }
 
-/* A stage that has not begun has no span. One that has not ended lasts as long as its parent, which
- * shows where a request timed out. */
+/* Records one stage of a request. A stage that has not begun has no span. One that has not ended lasts as long as
+ * its parent, which shows where a request timed out. */
 static void record_stage(const struct call_trace *call, const struct span *parent, const char *name,
                          mono_ns start, mono_ns end)
 {
@@ -197,6 +199,8 @@ static void record_stage(const struct call_trace *call, const struct span *paren
     }
 }
 
+/* Records the request's stages. handed_at is when Raft got the entry or the read index request, and began_at is when
+ * applying or reading began. A timestamp is 0 if that did not happen. */
 static void record_stages(const struct call_trace *call, const struct span *parent,
                           const struct server_request *request)
 {
@@ -307,10 +311,10 @@ static void describe_address(struct slice address, struct attributes *out)
     int64_t number = 0;
     if (host_port_split(address, &host, &port, &why) == ERR_OK &&
         slice_to_i64(port, &number) == ERR_OK) {
-        add(out, span_text("server.address", host));
-        add(out, span_int("server.port", number));
+        add_attribute(out, span_text("server.address", host));
+        add_attribute(out, span_int("server.port", number));
     } else if (address.len > 0) {
-        add(out, span_text("server.address", address));
+        add_attribute(out, span_text("server.address", address));
     }
 }
 
@@ -325,9 +329,10 @@ void rpc__trace_call(struct grpc_call *call, const struct server_request *reques
     const char *name = arena_printf(grpc_call_arena(call), "%s/%s", method->service, method->name);
     const char *message = text != NULL ? text : "";
     struct attributes attributes = {0};
-    add(&attributes, span_text("rpc.system.name", SLICE("grpc")));
-    add(&attributes, span_text("rpc.method", slice_str(name)));
-    add(&attributes, span_text("rpc.response.status_code", slice_str(conventions[status].name)));
+    add_attribute(&attributes, span_text("rpc.system.name", SLICE("grpc")));
+    add_attribute(&attributes, span_text("rpc.method", slice_str(name)));
+    add_attribute(&attributes,
+                  span_text("rpc.response.status_code", slice_str(conventions[status].name)));
     describe_address(slice_str(trace->local.text), &attributes);
     const struct span span = {
         .name = name,

@@ -1,3 +1,4 @@
+/* Registers the histograms of watch_times.h, with upstream's names and help texts. */
 #include "api/v3rpc/watch_times.h"
 
 #include <stdio.h>
