@@ -5,13 +5,14 @@
 #include <stdint.h>
 #include <string.h>
 
-static int folded(char c)
+static int normalize(char c)
 {
     return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c == '_' ? '-' : c;
 }
 
 size_t edit_distance(const char *a, const char *b)
 {
+    /* One row of the distance matrix: row[j] is the distance between the first i bytes of a and the first j of b. */
     size_t row[EDITS_LEN_MAX + 1];
     size_t b_len = strlen(b);
     if (strlen(a) > EDITS_LEN_MAX || b_len > EDITS_LEN_MAX) {
@@ -25,7 +26,7 @@ size_t edit_distance(const char *a, const char *b)
         row[0] = i;
         for (size_t j = 1; j <= b_len; j++) {
             size_t above = row[j];
-            size_t best = diagonal + (folded(a[i - 1]) != folded(b[j - 1]));
+            size_t best = diagonal + (normalize(a[i - 1]) != normalize(b[j - 1]));
             best = MIN(above + 1, best);
             row[j] = MIN(row[j - 1] + 1, best);
             diagonal = above;

@@ -1,5 +1,8 @@
-/* The owners of all blocks are in one open-addressing hash table (Knuth, volume 3, 6.4, algorithms L and R). A header
- * before each block would keep AddressSanitizer from detecting underflows. */
+/* Tracks which scope owns each allocated block. The allocator (base/mem.c) calls mem__own() and mem__disown() while
+ * any scope exists.
+ *
+ * The owners are in one hash table with linear probing, keyed by the block's address (Knuth, volume 3, 6.4,
+ * algorithms L and R). A header before each block would keep AddressSanitizer from detecting underflows. */
 #include "base/mem_scope.h"
 
 #include "base/err.h"
@@ -12,49 +15,51 @@ struct mem_scope {
     size_t count;
 };
 
-struct owned {
-    void *ptr; /* NULL in an empty slot */
-    size_t mapped_len;
+struct owned_block {
+    void *ptr;         /* NULL in an empty slot */
+    size_t mapped_len; /* the length of a block of mapped pages; 0 for a heap block */
     struct mem_scope *scope;
 };
 
-size_t mem__scope_count;
+size_t mem__scope_count; /* the number of existing scopes */
 
 static struct {
     struct mem_scope *entered;
-    struct owned *slots;
+    struct owned_block *slots;
     size_t cap; /* a power of two */
     size_t count;
     bool is_growing; /* the table's own memory belongs to no scope */
 } table;
 
 /* Freed objects in slabs are poisoned, and must be unpoisoned before their addresses are reused. */
-void __asan_unpoison_memory_region(const volatile void *at, size_t len) __attribute__((weak));
+void __asan_unpoison_memory_region(const volatile void *index, size_t len) __attribute__((weak));
 
-static size_t home_of(const void *ptr)
+/* Returns the slot at which probing for `ptr` starts (Fibonacci hashing). */
+static size_t home_slot(const void *ptr)
 {
     return (size_t)(((uintptr_t)ptr >> 4) * 0x9e3779b97f4a7c15u >> 20) & (table.cap - 1);
 }
 
-static size_t find(const void *ptr)
+/* Returns the slot of `ptr`, or the empty slot where it would be inserted. */
+static size_t find_slot(const void *ptr)
 {
-    size_t at = home_of(ptr);
-    while (table.slots[at].ptr != NULL && table.slots[at].ptr != ptr) {
-        at = (at + 1) & (table.cap - 1);
+    size_t index = home_slot(ptr);
+    while (table.slots[index].ptr != NULL && table.slots[index].ptr != ptr) {
+        index = (index + 1) & (table.cap - 1);
     }
-    return at;
+    return index;
 }
 
 static void grow(void)
 {
-    struct owned *old = table.slots;
+    struct owned_block *old = table.slots;
     size_t old_cap = table.cap;
     table.is_growing = true;
     table.cap = old_cap == 0 ? CAP_MIN : 2 * old_cap;
     table.slots = mem_array(table.cap, sizeof(*table.slots));
     for (size_t i = 0; i < old_cap; i++) {
         if (old[i].ptr != NULL) {
-            table.slots[find(old[i].ptr)] = old[i];
+            table.slots[find_slot(old[i].ptr)] = old[i];
         }
     }
     mem_free(old);
@@ -74,31 +79,33 @@ void mem__own(void *ptr, size_t mapped_len, struct mem_scope *scope)
     if (2 * (table.count + 1) > table.cap) {
         grow();
     }
-    struct owned *slot = &table.slots[find(ptr)];
+    struct owned_block *slot = &table.slots[find_slot(ptr)];
     ASSERT(slot->ptr == NULL);
-    *slot = (struct owned){.ptr = ptr, .mapped_len = mapped_len, .scope = scope};
+    *slot = (struct owned_block){.ptr = ptr, .mapped_len = mapped_len, .scope = scope};
     table.count++;
     scope->count++;
 }
 
-/* Removes slot `at`, and moves back the later entries that probing would otherwise no longer find. */
-static void remove_at(size_t at)
+/* Removes slot `index`, and moves back the later entries that probing would otherwise no longer find. */
+static void remove_at(size_t index)
 {
-    table.slots[at].scope->count--;
+    table.slots[index].scope->count--;
     table.count--;
-    for (size_t next = at;;) {
+    for (size_t next = index;;) {
         next = (next + 1) & (table.cap - 1);
         if (table.slots[next].ptr == NULL) {
             break;
         }
-        size_t home = home_of(table.slots[next].ptr);
-        bool is_between = at <= next ? at < home && home <= next : at < home || home <= next;
+        size_t home = home_slot(table.slots[next].ptr);
+        /* An entry stays if its home slot is cyclically in (index, next]. Otherwise it moves into the hole. */
+        bool is_between =
+            index <= next ? index < home && home <= next : index < home || home <= next;
         if (!is_between) {
-            table.slots[at] = table.slots[next];
-            at = next;
+            table.slots[index] = table.slots[next];
+            index = next;
         }
     }
-    table.slots[at] = (struct owned){0};
+    table.slots[index] = (struct owned_block){0};
 }
 
 struct mem_scope *mem__disown(const void *ptr)
@@ -106,10 +113,10 @@ struct mem_scope *mem__disown(const void *ptr)
     if (ptr == NULL || table.is_growing || table.count == 0) {
         return NULL;
     }
-    size_t at = find(ptr);
-    struct mem_scope *scope = table.slots[at].scope;
-    if (table.slots[at].ptr != NULL) {
-        remove_at(at);
+    size_t index = find_slot(ptr);
+    struct mem_scope *scope = table.slots[index].scope;
+    if (table.slots[index].ptr != NULL) {
+        remove_at(index);
     }
     return scope;
 }
@@ -120,7 +127,7 @@ struct mem_scope *mem_scope_new(void)
     struct mem_scope *scope = NEW(struct mem_scope);
     mem_scope_enter(before);
     mem__scope_count++;
-    mem__care_count++;
+    mem__care_count++; /* makes mem_free() look up the block's owner */
     return scope;
 }
 
@@ -140,7 +147,7 @@ size_t mem_scope_bytes(const struct mem_scope *scope)
 {
     size_t bytes = 0;
     for (size_t i = 0; i < table.cap; i++) {
-        const struct owned *block = &table.slots[i];
+        const struct owned_block *block = &table.slots[i];
         if (block->scope == scope) {
             bytes += block->mapped_len > 0 ? block->mapped_len : mem__heap_len(block->ptr);
         }
@@ -148,7 +155,8 @@ size_t mem_scope_bytes(const struct mem_scope *scope)
     return bytes;
 }
 
-static void release(const struct owned *block)
+/* Frees a block. The allocator then calls mem__disown(), which removes its slot. */
+static void free_block(const struct owned_block *block)
 {
     void *ptr = block->ptr;
     size_t len = block->mapped_len;
@@ -173,7 +181,7 @@ void mem_scope_free(struct mem_scope **scope_ptr)
     while (scope->count > 0) {
         for (size_t i = 0; i < table.cap; i++) {
             while (table.slots[i].ptr != NULL && table.slots[i].scope == scope) {
-                release(&table.slots[i]);
+                free_block(&table.slots[i]);
             }
         }
     }

@@ -5,17 +5,18 @@
 
 #include <crypt.h>
 
-/* bcrypt uses only the first 72 bytes of a password, but crypt_r() refuses one of 512. `data` takes 32 KiB. */
-static const char *run(const char *password, const char *setting, struct crypt_data *data)
+/* Runs bcrypt with `setting`, the version, cost and salt of a hash. Returns the hash, which points into `data`, or
+ * NULL. The password is truncated, because bcrypt uses only 72 bytes and crypt_r() refuses 512 or more. */
+static const char *run_bcrypt(const char *password, const char *setting, struct crypt_data *data)
 {
-    char used[PASSWORD_LEN_MAX + 1] = {0};
-    memcpy(used, password, strnlen(password, PASSWORD_LEN_MAX));
-    const char *out = crypt_r(used, setting, data);
-    mem_clear(used, sizeof(used));
+    char truncated[PASSWORD_LEN_MAX + 1] = {0};
+    memcpy(truncated, password, strnlen(password, PASSWORD_LEN_MAX));
+    const char *out = crypt_r(truncated, setting, data);
+    mem_clear(truncated, sizeof(truncated));
     return out == NULL || out[0] == '*' ? NULL : out;
 }
 
-/* Salt in bcrypt's own base64: 128 bits in 22 characters. Not every C library can write it. */
+/* Appends the salt in bcrypt's own base64: 128 bits in 22 characters. Not every C library can do that. */
 static void salt_write(struct buf *out, const uint8_t salt[PASSWORD_SALT_LEN])
 {
     static const char digits[] = "./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -40,7 +41,7 @@ FALLIBLE password_hash(const char *password, unsigned cost, const uint8_t salt[P
     struct crypt_data *data = NEW(struct crypt_data);
     buf_printf(&setting, "$2a$%02u$", cost);
     salt_write(&setting, salt);
-    const char *hashed = run(password, buf_cstr(&setting), data);
+    const char *hashed = run_bcrypt(password, buf_cstr(&setting), data);
     if (hashed != NULL) {
         buf_append_str(out, hashed);
     }
@@ -61,6 +62,7 @@ static bool hash_parse(struct slice hashed, struct buf *setting, struct slice *d
     if (hashed.len < 3 || hashed.data[0] != '$' || hashed.data[1] > '2') {
         return false;
     }
+    /* The prefix is "$2$", or has a minor version, as in "$2a$". */
     size_t version_len = hashed.data[2] == '$' ? 3 : 4;
     if (hashed.len < version_len + COST_AND_SALT_LEN + DIGEST_LEN) {
         return false;
@@ -79,10 +81,12 @@ bool password_matches(const char *password, struct slice hashed)
     struct buf setting = {0};
     struct slice digest = SLICE_EMPTY;
     struct crypt_data *data = NEW(struct crypt_data);
-    const char *again =
-        hash_parse(hashed, &setting, &digest) ? run(password, buf_cstr(&setting), data) : NULL;
-    bool is_complete = again != NULL && strlen(again) == setting.len + DIGEST_LEN;
-    bool is_equal = is_complete && secret_equal(slice_of(again + setting.len, digest.len), digest);
+    const char *computed = hash_parse(hashed, &setting, &digest)
+                               ? run_bcrypt(password, buf_cstr(&setting), data)
+                               : NULL;
+    bool is_complete = computed != NULL && strlen(computed) == setting.len + DIGEST_LEN;
+    bool is_equal =
+        is_complete && secret_equal(slice_of(computed + setting.len, digest.len), digest);
     buf_fini(&setting);
     mem_free(data);
     return is_equal && password[0] != '\0';

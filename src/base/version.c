@@ -24,6 +24,7 @@ FALLIBLE version_read_patch(struct slice text, struct version *out, uint32_t *pa
     struct slice major;
     struct slice minor;
     size_t len = 0;
+    /* Ignore a suffix such as "-rc.1". */
     while (len < text.len && text.data[len] != '-' && text.data[len] != '+') {
         len++;
     }

@@ -37,7 +37,8 @@ static struct slice take_while(struct slice *rest, bool (*matches)(uint8_t))
     return taken;
 }
 
-/* Returns the length of a unit in nanoseconds, or 0 if the name is unknown. */
+/* Returns the length of a unit in nanoseconds, or 0 if the name is unknown. Months and years are known only in a
+ * retention period. */
 static int64_t unit_ns(struct slice name, bool is_retention)
 {
     static const struct {
@@ -90,17 +91,18 @@ static FALLIBLE add_term(struct slice *rest, bool is_retention, int64_t *sum)
             return ERR_TOO_LARGE;
         }
     }
-    /* Starting at the last digit rounds down exactly, however many digits there are. */
-    int64_t part = 0;
+    /* Convert the fraction to nanoseconds. Starting at the last digit rounds down exactly, however many there are. */
+    int64_t fraction_ns = 0;
     for (size_t i = fraction.len; i > 0; i--) {
-        part = (part + (fraction.data[i - 1] - '0') * unit) / 10;
+        fraction_ns = (fraction_ns + (fraction.data[i - 1] - '0') * unit) / 10;
     }
-    if (ckd_add(&ns, ns, part) || ckd_add(sum, *sum, ns)) {
+    if (ckd_add(&ns, ns, fraction_ns) || ckd_add(sum, *sum, ns)) {
         return ERR_TOO_LARGE;
     }
     return ERR_OK;
 }
 
+/* Parses an optional sign, followed by "0" or by terms such as "1.5h". */
 static FALLIBLE parse_terms(struct slice text, bool is_retention, int64_t *ns_out,
                             struct errbuf *why)
 {

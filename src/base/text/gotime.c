@@ -1,3 +1,6 @@
+/* The calendar arithmetic is Howard Hinnant's days_from_civil and civil_from_days. Years begin in March, so that the
+ * leap day comes last. 719468 is the number of days from 0000-03-01 to 1970-01-01, 146097 that of an era of 400
+ * years, and (153 * m + 2) / 5 the number of days before month m, counted from March as 0. */
 #include "base/text/gotime.h"
 
 #include <inttypes.h>
@@ -7,25 +10,26 @@
 #define NS_PER_SECOND ((int64_t)1000000000)
 #define SECONDS_PER_DAY 86400
 
-/* Returns the days since 1970-01-01. It counts years from March, so that the leap day comes last. */
-static int64_t days_of(int64_t year, int64_t month, int64_t day)
+/* Returns the days since 1970-01-01. */
+static int64_t days_from_date(int64_t year, int64_t month, int64_t day)
 {
     int64_t y = year - (month <= 2);
-    int64_t in_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
-    return y * 365 + y / 4 - y / 100 + y / 400 + in_year - 719468;
+    int64_t day_of_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
+    return y * 365 + y / 4 - y / 100 + y / 400 + day_of_year - 719468;
 }
 
-/* The inverse of days_of(), computed in eras of 400 years. */
+/* The inverse of days_from_date(), computed in eras of 400 years. */
 void go_date_of(int64_t days, int64_t *year, int64_t *month, int64_t *day)
 {
     int64_t shifted = days + 719468;
     int64_t era = (shifted >= 0 ? shifted : shifted - 146096) / 146097;
-    int64_t of_era = shifted - era * 146097;
-    int64_t year_of_era = (of_era - of_era / 1460 + of_era / 36524 - of_era / 146096) / 365;
-    int64_t of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    int64_t march = (5 * of_year + 2) / 153;
-    *day = of_year - (153 * march + 2) / 5 + 1;
-    *month = march < 10 ? march + 3 : march - 9;
+    int64_t day_of_era = shifted - era * 146097;
+    int64_t year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
+    int64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    int64_t month_from_march = (5 * day_of_year + 2) / 153;
+    *day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
+    *month = month_from_march < 10 ? month_from_march + 3 : month_from_march - 9;
     *year = year_of_era + era * 400 + (*month <= 2);
 }
 
@@ -38,14 +42,14 @@ static int64_t floor_div(int64_t number, int64_t unit)
 void go_format_date_time(int64_t seconds, struct buf *out)
 {
     int64_t days = floor_div(seconds, SECONDS_PER_DAY);
-    int64_t of_day = seconds - days * SECONDS_PER_DAY;
+    int64_t second_of_day = seconds - days * SECONDS_PER_DAY;
     int64_t year;
     int64_t month;
     int64_t day;
     go_date_of(days, &year, &month, &day);
     buf_printf(out,
                "%04" PRId64 "-%02" PRId64 "-%02" PRId64 "T%02" PRId64 ":%02" PRId64 ":%02" PRId64,
-               year, month, day, of_day / 3600, of_day / 60 % 60, of_day % 60);
+               year, month, day, second_of_day / 3600, second_of_day / 60 % 60, second_of_day % 60);
 }
 
 void go_format_time(int64_t ns, struct buf *out)
@@ -61,7 +65,7 @@ void go_format_time(int64_t ns, struct buf *out)
     buf_append_byte(out, 'Z');
 }
 
-/* "Z" or "+01:30", in seconds. */
+/* Parses "Z" or "+01:30" into an offset in seconds. */
 static FALLIBLE read_zone(struct slice text, int64_t *out)
 {
     int64_t hours = 0;
@@ -81,8 +85,9 @@ static FALLIBLE read_zone(struct slice text, int64_t *out)
 
 FALLIBLE go_parse_time(struct slice text, int64_t *out)
 {
+    /* The offset, length and range of year, month, day, hour, minute and second in "2006-01-02T15:04:05". */
     static const struct {
-        size_t at;
+        size_t offset;
         size_t len;
         int64_t min;
         int64_t max;
@@ -91,26 +96,27 @@ FALLIBLE go_parse_time(struct slice text, int64_t *out)
     int64_t value[ARRAY_LEN(parts)];
     int64_t zone = 0;
     int64_t fraction = 0;
-    size_t at = 19;
-    if (text.len < at + 1) {
+    size_t offset = 19; /* after the seconds */
+    if (text.len < offset + 1) {
         return ERR_INVALID;
     }
     for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
-        TRY(slice_to_i64(slice_of(text.data + parts[i].at, parts[i].len), &value[i]));
+        TRY(slice_to_i64(slice_of(text.data + parts[i].offset, parts[i].len), &value[i]));
         if (value[i] < parts[i].min || value[i] > parts[i].max) {
             return ERR_INVALID;
         }
     }
-    if (text.data[at] == '.') {
+    if (text.data[offset] == '.') {
         int64_t unit = NS_PER_SECOND / 10;
-        for (at++; at < text.len && text.data[at] >= '0' && text.data[at] <= '9'; at++) {
-            fraction += (text.data[at] - '0') * unit;
+        for (offset++; offset < text.len && text.data[offset] >= '0' && text.data[offset] <= '9';
+             offset++) {
+            fraction += (text.data[offset] - '0') * unit;
             unit /= 10;
         }
     }
-    TRY(read_zone(slice_skip(text, at), &zone));
-    int64_t seconds = days_of(value[0], value[1], value[2]) * SECONDS_PER_DAY + value[3] * 3600 +
-                      value[4] * 60 + value[5] - zone;
+    TRY(read_zone(slice_skip(text, offset), &zone));
+    int64_t seconds = days_from_date(value[0], value[1], value[2]) * SECONDS_PER_DAY +
+                      value[3] * 3600 + value[4] * 60 + value[5] - zone;
     if (seconds < 0) { /* so that the product is in range whenever the sum is */
         seconds++;
         fraction -= NS_PER_SECOND;

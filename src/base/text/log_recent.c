@@ -43,7 +43,8 @@ static void recent_unlock(struct log_recent *recent)
     atomic_store_explicit(&recent->is_locked, false, memory_order_release);
 }
 
-/* Member IDs are hexadecimal, so 'a' to 'f' count as digits. */
+/* Hashes the text without digits and dots, so that lines that differ only in numbers get one ID. Member IDs are
+ * hexadecimal, so 'a' to 'f' count as digits. */
 static uint64_t hash_without_numbers(uint64_t seed, struct slice text)
 {
     uint8_t kept[128];
@@ -56,6 +57,7 @@ static uint64_t hash_without_numbers(uint64_t seed, struct slice text)
     return hash64(seed, slice_of(kept, len));
 }
 
+/* Appends "key: value" for a text, duration or hexadecimal field, and ignores other fields. */
 static void append_detail(const struct log_field *field, struct buf *out)
 {
     const char *comma = out->len == 0 ? "" : ", ";
@@ -70,7 +72,9 @@ static void append_detail(const struct log_field *field, struct buf *out)
     }
 }
 
-static struct log_warning *find_slot(struct log_recent *recent, uint64_t id)
+/* Returns the entry with this ID. Otherwise claims a free entry, or the least recently logged one, with a count of
+ * 0. */
+static struct log_warning *find_or_claim_slot(struct log_recent *recent, uint64_t id)
 {
     struct log_warning *oldest = &recent->warnings[0];
     for (size_t i = 0; i < recent->count; i++) {
@@ -89,7 +93,7 @@ static struct log_warning *find_slot(struct log_recent *recent, uint64_t id)
 static void recent_store(struct log_recent *recent, struct log_warning *warning)
 {
     recent_lock(recent);
-    struct log_warning *slot = find_slot(recent, warning->id);
+    struct log_warning *slot = find_or_claim_slot(recent, warning->id);
     warning->count = slot->count + 1;
     *slot = *warning;
     recent_unlock(recent);
@@ -108,7 +112,7 @@ void log_recent_add(struct log_recent *recent, enum log_level level, int64_t now
                 append_detail(&fields[i], &details);
             }
         }
-        if (k == 0) { /* The details have only the error so far. */
+        if (k == 0) { /* The ID covers the field "error", which comes first. */
             warning.id = hash_without_numbers(warning.id, buf_slice(&details));
         }
     }

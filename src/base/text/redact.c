@@ -20,12 +20,13 @@ static size_t find_separator(struct slice text, size_t from)
     return text.len;
 }
 
-/* `rest` runs from a "://" to the next one, or to the end of the text. An unescaped password may contain
- * almost any character, so the userinfo extends to the last '@'. But in a list of URLs, what follows the last
- * comma belongs to the next item, whose name may contain an '@': "a@1=http://h:1,a@2=http://h:2". */
+/* Returns the length of the userinfo at the start of `rest`, or 0. `rest` runs from a "://" to the next one, or to
+ * the end of the text. An unescaped password may contain almost any character, so the userinfo extends to the last
+ * '@'. But in a list of URLs, what follows the last comma belongs to the next item, whose name may contain an '@':
+ * "a@1=http://h:1,a@2=http://h:2". */
 static size_t userinfo_len(struct slice rest, bool has_next_url)
 {
-    size_t len = 0;
+    size_t len = 0; /* the offset of the last '@' so far */
     size_t len_at_last_comma = SIZE_MAX;
     for (size_t i = 0; i < rest.len; i++) {
         if (rest.data[i] == '@') {
@@ -39,17 +40,19 @@ static size_t userinfo_len(struct slice rest, bool has_next_url)
             len_at_last_comma = SIZE_MAX;
         }
     }
-    bool is_name = has_next_url && len_at_last_comma != SIZE_MAX &&
-                   memchr(rest.data + len, '=', rest.len - len) != NULL;
-    return is_name ? len_at_last_comma : len;
+    /* If an '=' follows the last '@' of a list item, use the last '@' before the comma instead. */
+    bool is_in_next_name = has_next_url && len_at_last_comma != SIZE_MAX &&
+                           memchr(rest.data + len, '=', rest.len - len) != NULL;
+    return is_in_next_name ? len_at_last_comma : len;
 }
 
 struct slice redact_find_userinfo(struct slice text)
 {
-    for (size_t at = find_separator(text, 0); at < text.len;) {
-        size_t start = at + SEPARATOR_LEN;
-        at = find_separator(text, start);
-        size_t len = userinfo_len(slice_of(text.data + start, at - start), at < text.len);
+    for (size_t separator = find_separator(text, 0); separator < text.len;) {
+        size_t start = separator + SEPARATOR_LEN;
+        separator = find_separator(text, start);
+        size_t len =
+            userinfo_len(slice_of(text.data + start, separator - start), separator < text.len);
         if (len > 0) {
             return slice_of(text.data + start, len);
         }

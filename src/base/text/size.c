@@ -22,7 +22,7 @@ static bool take_character(struct slice *rest, char lowercase)
     return is_next;
 }
 
-/* Returns 0 if the unit is empty or unknown. */
+/* Returns the bytes in a unit such as "MB" or "Gi". Returns 0 if the unit is empty or unknown. */
 static uint64_t unit_bytes(struct slice name)
 {
     uint64_t decimal = 1;
@@ -45,16 +45,17 @@ static FALLIBLE parse_with_unit(struct slice rest, uint64_t *out)
     struct slice fraction = take_character(&rest, '.') ? take_digits(&rest) : SLICE_EMPTY;
     uint64_t unit = unit_bytes(go_trim_space(rest));
     uint64_t count = 0;
-    uint64_t part = 0;
+    uint64_t fraction_bytes = 0;
     if (unit == 0) {
         return ERR_INVALID;
     }
     TRY(go_parse_uint(whole, 10, 64, &count, NULL));
-    /* The sum stays near ten units, which fit in 64 bits even for EiB. */
+    /* Convert the fraction to bytes, from the last digit and rounding up. The intermediate sum stays near ten units,
+     * which fit in 64 bits even for EiB. */
     for (size_t i = fraction.len; i > 0; i--) {
-        part = (part + (uint64_t)(fraction.data[i - 1] - '0') * unit + 9) / 10;
+        fraction_bytes = (fraction_bytes + (uint64_t)(fraction.data[i - 1] - '0') * unit + 9) / 10;
     }
-    bool overflows = ckd_mul(out, count, unit) || ckd_add(out, *out, part);
+    bool overflows = ckd_mul(out, count, unit) || ckd_add(out, *out, fraction_bytes);
     return overflows ? ERR_TOO_LARGE : ERR_OK;
 }
 

@@ -10,7 +10,7 @@ struct unit {
     uint64_t bytes; /* 0: it is not a size */
 };
 
-/* A name that contains another one comes first. */
+/* The units to search for in a flag's help text. "milliseconds" must precede "seconds", which it contains. */
 static const struct unit units[] = {
     {"milliseconds", GO_NS_PER_MS, 0},
     {"seconds", GO_NS_PER_SEC, 0},
@@ -49,6 +49,7 @@ void value_advise_number(const char *lead, const char *help, const char *value, 
     uint64_t number = 0;
     buf_printf(out, "Give a whole number%s%s", unit == NULL ? "" : " of ",
                unit == NULL ? "" : unit->name);
+    /* A rejected value that has only digits was too large. */
     if (value[strspn(value, "0123456789")] == 0 && value[0] != 0) {
         buf_append_str(out, " that is smaller.\n");
     } else if (unit != NULL && convert(unit, slice_str(value), &number)) {
