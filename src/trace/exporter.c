@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. `queued_bytes` is the sum over `batches` and `in_flight`, and at most EXPORTER_QUEUE_BYTES.
- * 2. Each added span is queued, in flight, or counted in exactly one of the three counters. */
+ * 2. Each added span is queued, in flight, or counted in exactly one of exported, dropped_full and dropped_failed. */
 #include "trace/exporter.h"
 
 #include "base/mem.h"
@@ -26,17 +26,17 @@ struct exporter {
     char *host;
     char *port;
     struct grpc_conn *conn;
-    bool must_reconnect;
+    bool must_reconnect; /* Open a new connection for the next batch. */
 
     struct list batches; /* The oldest batch is first, and the last one takes new spans. */
     struct batch *in_flight;
     size_t queued_bytes;
     struct timer send_timer;
-    mono_ns backoff_until;
+    mono_ns backoff_until; /* After a failed export, a full batch waits until then. */
 
     bool is_stopping;
-    struct timer stop_timer;
-    void (*stopped)(void *ctx);
+    struct timer stop_timer;    /* ends a stop: at its deadline, or when the queue is empty */
+    void (*stopped)(void *ctx); /* the callback of exporter_stop(), until it has been called */
     void *stopped_ctx;
 
     struct metric *exported;
@@ -97,6 +97,8 @@ static uint64_t discard_batches(struct exporter *exporter)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
+/* Sets the timer for the next export, unless one is in flight: immediately during a stop, after any backoff if a
+ * batch is full, and otherwise after EXPORTER_DELAY_NS. During a stop, an empty queue completes the stop. */
 static void schedule_export(struct exporter *exporter)
 {
     struct loop *loop = exporter->options.loop;
@@ -110,6 +112,7 @@ static void schedule_export(struct exporter *exporter)
         }
         return;
     }
+    /* More than one batch. */
     bool has_full_batch = exporter->batches.next != exporter->batches.prev;
     mono_ns due = now + EXPORTER_DELAY_NS;
     if (exporter->is_stopping) {
@@ -137,7 +140,7 @@ static void on_export_done(const struct grpc_result *result, struct slice respon
         buf_printf(&why, "%s: %.*s", grpc_status_name(result->status), SPAN_TEXT_MAX,
                    result->message);
         exporter->backoff_until = loop_now(exporter->options.loop) + EXPORTER_DELAY_NS;
-        /* The connection may lead to a host that is gone, and the name to a new one. */
+        /* Resolve the name again, because the collector may have moved to another host. */
         exporter->must_reconnect = true;
     }
     metric_add(exporter->exported, (double)(batch->span_count - dropped));
@@ -150,6 +153,7 @@ static void on_export_done(const struct grpc_result *result, struct slice respon
     schedule_export(exporter);
 }
 
+/* Called when the collector announces that it will close the connection. */
 static void on_collector_draining(struct grpc_conn *, enum grpc_drain, void *ctx)
 {
     struct exporter *exporter = ctx;
@@ -209,8 +213,9 @@ static void finish_stop(struct timer *timer)
     stopped(exporter->stopped_ctx);
 }
 
-/* Compatibility: as with grpc-go, a target without a port has port 443, and a target that cannot be
- * reached or resolved fails the exports instead of the member's start. */
+/* Splits a gRPC target into host and port. For a Unix socket, the port is "unix". Compatibility: as with grpc-go, a
+ * target without a port has port 443, and a target that cannot be reached or resolved fails the exports instead of
+ * the member's start. */
 static void parse_target(struct exporter *exporter, struct slice target)
 {
     struct slice host = target;

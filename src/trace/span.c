@@ -1,5 +1,8 @@
-/* The field numbers are those of opentelemetry-proto 1.x: trace/v1/trace.proto,
- * common/v1/common.proto, resource/v1/resource.proto and collector/trace/v1/trace_service.proto. */
+/* Encodes OTLP by hand. A nested message is written first, and wrap_field() then inserts its tag and length.
+ *
+ * A constant is named after its message and field. The numbers are those of opentelemetry-proto 1.x:
+ * trace/v1/trace.proto, common/v1/common.proto, resource/v1/resource.proto and
+ * collector/trace/v1/trace_service.proto. */
 #include "trace/span.h"
 
 #include "base/text/utf8.h"
@@ -81,7 +84,8 @@ static void wrap_field(struct buf *out, uint32_t number, size_t start)
     pbwire_put_head(out->data + start, number, len);
 }
 
-/* A collector rejects a whole batch if one string in it is not UTF-8, and keys are arbitrary bytes. */
+/* Appends a string field, truncated at about SPAN_TEXT_MAX, with invalid bytes as \xNN. A collector rejects a whole
+ * batch if one string in it is not UTF-8, and keys are arbitrary bytes. */
 static void append_text(struct buf *out, uint32_t number, struct slice text)
 {
     size_t start = out->len;

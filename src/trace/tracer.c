@@ -25,8 +25,9 @@ static uint64_t next_random(struct tracer *tracer)
     return tracer->random[--tracer->random_left];
 }
 
-/* Compatibility: like OpenTelemetry's TraceIDRatioBased sampler, this one compares the ID's second
- * half with a bound, so a later sampler with the same ratio keeps the same traces. */
+/* Decides whether to sample a call that has no parent trace, and if so generates its trace ID. Compatibility: like
+ * OpenTelemetry's TraceIDRatioBased sampler, this one compares the ID's second half with a bound, so a later sampler
+ * with the same ratio keeps the same traces. */
 static bool sample_new_trace(struct tracer *tracer, uint8_t id_out[TRACE_ID_LEN])
 {
     if (tracer->rate_per_million == 0) {
