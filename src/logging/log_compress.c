@@ -1,3 +1,5 @@
+/* The thread sleeps until log_compressor_wake(), and then runs one "sweep": the owner's callback, which goes through
+ * the rotated files and calls log_compress_file() for those that are not compressed yet. */
 #include "logging/log_compress.h"
 
 #include "base/mem.h"
@@ -7,7 +9,7 @@
 #include <stdatomic.h>
 
 #define CHUNK_BYTES ((size_t)256 * 1024) /* a close interrupts between two chunks */
-#define CLOSE_NS (2 * NS_PER_SEC)
+#define CLOSE_NS (2 * NS_PER_SEC)        /* how long a stop waits for a running sweep */
 
 struct log_compressor {
     struct disk *disk;
@@ -16,8 +18,8 @@ struct log_compressor {
     struct posix_thread *thread;
     struct posix_monitor *monitor;
     atomic_bool is_closing;
-    bool is_due;      /* under the monitor */
-    bool is_sweeping; /* under the monitor */
+    bool is_sweep_requested; /* A sweep is requested. Guarded by the monitor. */
+    bool is_sweeping;        /* A sweep is running. Guarded by the monitor. */
 };
 
 static void compressor_main(void *ctx)
@@ -25,11 +27,11 @@ static void compressor_main(void *ctx)
     struct log_compressor *compressor = ctx;
     posix_monitor_enter(compressor->monitor);
     while (!atomic_load(&compressor->is_closing)) {
-        if (!compressor->is_due) {
+        if (!compressor->is_sweep_requested) {
             posix_monitor_wait(compressor->monitor, UINT64_MAX);
             continue;
         }
-        compressor->is_due = false;
+        compressor->is_sweep_requested = false;
         compressor->is_sweeping = true;
         posix_monitor_leave(compressor->monitor);
         compressor->sweep(compressor, compressor->ctx);
@@ -94,7 +96,7 @@ void log_compressor_close(struct log_compressor **compressor)
 void log_compressor_wake(struct log_compressor *compressor)
 {
     posix_monitor_enter(compressor->monitor);
-    compressor->is_due = true;
+    compressor->is_sweep_requested = true;
     posix_monitor_notify(compressor->monitor);
     posix_monitor_leave(compressor->monitor);
 }
@@ -104,7 +106,7 @@ static FALLIBLE copy_compressed(struct log_compressor *compressor, struct file *
 {
     struct gzip_writer *gzip = gzip_writer_new(GZIP_SMALL);
     uint8_t *chunk = mem_alloc(CHUNK_BYTES);
-    struct buf packed = {0};
+    struct buf compressed = {0};
     uint64_t read_offset = 0;
     uint64_t write_offset = 0;
     size_t len = CHUNK_BYTES;
@@ -116,16 +118,16 @@ static FALLIBLE copy_compressed(struct log_compressor *compressor, struct file *
         if (err != ERR_OK) {
             break;
         }
-        gzip_writer_add(gzip, slice_of(chunk, len), &packed);
+        gzip_writer_add(gzip, slice_of(chunk, len), &compressed);
         if (len < CHUNK_BYTES) {
-            gzip_writer_finish(gzip, &packed);
+            gzip_writer_finish(gzip, &compressed);
         }
-        err = file_pwrite(target, packed.data, packed.len, write_offset, why);
+        err = file_pwrite(target, compressed.data, compressed.len, write_offset, why);
         read_offset += len;
-        write_offset += packed.len;
-        buf_reset(&packed);
+        write_offset += compressed.len;
+        buf_reset(&compressed);
     }
-    buf_fini(&packed);
+    buf_fini(&compressed);
     mem_free(chunk);
     gzip_writer_free(&gzip);
     return err == ERR_OK ? file_sync(target, why) : err;
@@ -139,18 +141,19 @@ FALLIBLE log_compress_file(struct log_compressor *compressor, const char *path, 
     struct file *target = NULL;
     TRY(disk_stat(disk, path, &info, why));
     TRY(disk_open(disk, path, FILE_READ, &source, why));
-    char *packed_path = mem_printf("%s" LOG_COMPRESS_SUFFIX, path);
+    char *compressed_path = mem_printf("%s" LOG_COMPRESS_SUFFIX, path);
     enum err err =
-        disk_open(disk, packed_path, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &target, why);
-    err = err == ERR_OK ? disk_chmod(disk, packed_path, info.mode, why) : err;
+        disk_open(disk, compressed_path, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &target, why);
+    err = err == ERR_OK ? disk_chmod(disk, compressed_path, info.mode, why) : err;
     err = err == ERR_OK ? copy_compressed(compressor, source, target, why) : err;
     if (err == ERR_OK) {
         err = disk_unlink(disk, path, why);
     } else if (target != NULL) {
-        (void)!disk_unlink(disk, packed_path, NULL); /* otherwise the next attempt truncates it */
+        /* Remove the partial copy. If that fails, the next attempt truncates it. */
+        (void)!disk_unlink(disk, compressed_path, NULL);
     }
     file_close(&target);
     file_close(&source);
-    mem_free(packed_path);
+    mem_free(compressed_path);
     return err;
 }

@@ -1,3 +1,8 @@
+/* Each entry of --log-outputs becomes a sink, a callback that takes lines (base/log.h). A sink for a file has a
+ * `struct output`. With rotation, write_line() renames a file that would exceed its size to a "backup" with a
+ * timestamp, and a "sweep" then deletes old backups and compresses the others:
+ *
+ *   etcd.log -> etcd-2006-01-02T15-04-05.000.log -> etcd-2006-01-02T15-04-05.000.log.gz */
 #include "logging/logging.h"
 
 #include "base/text/gotext.h"
@@ -33,7 +38,7 @@ struct output {
     struct file *file;
     const char *path;
     uint64_t size;
-    bool must_reopen;
+    bool must_reopen; /* set by logging_reopen(), for the next write */
     struct rotation rotation;
     struct logging *logging;
     struct log_compressor *compressor; /* NULL without rotation.compress */
@@ -102,7 +107,8 @@ struct backups {
     size_t count;
 };
 
-static void note_backup(const char *text, void *ctx)
+/* Collects a directory entry if it is named like a backup of this log file, compressed or not. */
+static void collect_backup(const char *text, void *ctx)
 {
     struct backups *backups = ctx;
     struct slice file = slice_str(text);
@@ -114,10 +120,10 @@ static void note_backup(const char *text, void *ctx)
     }
     struct slice stamp = slice_of(file.data + name->stem.len, STAMP_LEN);
     struct slice tail = slice_skip(file, name->stem.len + STAMP_LEN);
-    static const char shape[] = "-0000-00-00T00-00-00.000";
+    static const char pattern[] = "-0000-00-00T00-00-00.000";
     for (size_t i = 0; i < STAMP_LEN; i++) {
         bool is_digit = stamp.data[i] >= '0' && stamp.data[i] <= '9';
-        if (shape[i] == '0' ? !is_digit : stamp.data[i] != (uint8_t)shape[i]) {
+        if (pattern[i] == '0' ? !is_digit : stamp.data[i] != (uint8_t)pattern[i]) {
             return;
         }
     }
@@ -135,7 +141,8 @@ static int newest_first(const void *a, const void *b)
 
 /* Returns the base name of a file that was rotated exactly at the age limit, or "" without a limit. Names sort by
  * time, so all smaller ones have expired. */
-static const char *age_limit(const struct output *output, struct arena *arena, int64_t now_ns)
+static const char *oldest_kept_name(const struct output *output, struct arena *arena,
+                                    int64_t now_ns)
 {
     struct buf path = {0};
     if (output->rotation.age_max_ns == 0) {
@@ -155,6 +162,7 @@ static const char *path_of_backup(struct backups *backups, const char *base)
                         dir.len == 0 ? "" : (const char *)dir.data, base);
 }
 
+/* Returns the log for rotation errors: options.warnings if set, else this log itself if it is queued. */
 static const struct log *warnings_of(const struct output *output)
 {
     const struct logging *logging = output->logging;
@@ -192,18 +200,18 @@ static void sweep_backups(struct output *output, struct log_compressor *compress
     const struct slice dir = backups->name.dir;
     const char *directory =
         dir.len == 0 ? "." : arena_strndup(&arena, (const char *)dir.data, dir.len);
-    const char *limit = age_limit(output, &arena, now_ns);
-    if (disk_list(disk, directory, note_backup, backups, NULL) == ERR_OK && backups->count > 0) {
+    const char *limit = oldest_kept_name(output, &arena, now_ns);
+    if (disk_list(disk, directory, collect_backup, backups, NULL) == ERR_OK && backups->count > 0) {
         qsort(backups->names, backups->count, sizeof(backups->names[0]), newest_first);
     }
     size_t plain_len = backups->name.stem.len + STAMP_LEN + backups->name.extension.len;
-    size_t rank = 0; /* a file and its unfinished compressed copy count as one */
-    bool is_open = true;
-    for (size_t i = 0; i < backups->count && is_open; i++) {
+    size_t backup_number = 0; /* a file and its unfinished compressed copy count as one */
+    bool may_continue = true;
+    for (size_t i = 0; i < backups->count && may_continue; i++) {
         const char *base = backups->names[i];
         const char *path = path_of_backup(backups, base);
-        rank += i == 0 || strncmp(base, backups->names[i - 1], plain_len) != 0;
-        if ((rotation->backups_max > 0 && rank > rotation->backups_max) ||
+        backup_number += i == 0 || strncmp(base, backups->names[i - 1], plain_len) != 0;
+        if ((rotation->backups_max > 0 && backup_number > rotation->backups_max) ||
             strcmp(base, limit) < 0) {
             struct errbuf why = {""};
             enum err err = disk_unlink(disk, path, &why);
@@ -212,7 +220,7 @@ static void sweep_backups(struct output *output, struct log_compressor *compress
                          log_error(why.text));
             }
         } else if (compressor != NULL && strlen(base) == plain_len) {
-            is_open = compress_backup(output, compressor, path);
+            may_continue = compress_backup(output, compressor, path);
         }
     }
     arena_fini(&arena);
@@ -224,6 +232,7 @@ static void sweep_in_background(struct log_compressor *compressor, void *ctx)
     sweep_backups(output, compressor, atomic_load(&output->rotated_at_ns));
 }
 
+/* Runs a sweep: on the compressor's thread if there is one, and otherwise right here. */
 static void start_sweep(struct output *output, int64_t now_ns)
 {
     if (output->compressor == NULL) {
@@ -285,8 +294,7 @@ static enum err rotate(struct output *output, int64_t now_ns)
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-/* Removes what a failed write has left, because a full disk may accept a part of the lines that are reported as
- * lost. */
+/* Truncates the file to its size before a failed write, because a full disk may have accepted a part of the lines. */
 static void truncate_partial_write(struct output *output)
 {
     uint64_t size = 0;
@@ -296,7 +304,8 @@ static void truncate_partial_write(struct output *output)
     }
 }
 
-/* The sandbox denies a directory that was replaced after startup. The lines then stay in the old file. */
+/* Opens the path again after an external rotation. If permission is denied, keeps writing to the old file: the
+ * sandbox denies a directory that was replaced after startup. */
 static void reopen(struct output *output)
 {
     struct file *old = output->file;
@@ -320,8 +329,8 @@ static enum err write_line(struct output *output, struct slice line)
     if (output->must_reopen) {
         reopen(output);
     }
-    bool is_over = output->rotation.on && output->size + line.len > output->rotation.size_max;
-    if (is_over && output->file != NULL) {
+    bool must_rotate = output->rotation.on && output->size + line.len > output->rotation.size_max;
+    if (must_rotate && output->file != NULL) {
         TRY(rotate(output, options->clock(options->clock_ctx)));
     }
     if (output->file == NULL) { /* an earlier rotation could not open it */
@@ -452,14 +461,15 @@ const char *logging_file_of(const char *output)
     return is_file ? path : NULL;
 }
 
-/* Compatibility: the names may be in any letter case, as for encoding/json. */
+/* Returns the last member of that name, or NULL. Compatibility: the names may be in any letter case, as for
+ * encoding/json. */
 static const struct json *rotation_member(const struct json *root, const char *name)
 {
     const struct json *found = NULL;
     for (const struct json *child = root->children.first; child != NULL; child = child->next) {
-        bool is_it = child->key.len == strlen(name) &&
-                     strncasecmp((const char *)child->key.data, name, child->key.len) == 0;
-        found = is_it ? child : found;
+        bool is_match = child->key.len == strlen(name) &&
+                        strncasecmp((const char *)child->key.data, name, child->key.len) == 0;
+        found = is_match ? child : found;
     }
     return found;
 }
@@ -481,6 +491,7 @@ static const char *rotation_unknown_key(struct arena *arena, const struct json *
     return NULL;
 }
 
+/* Reads a number of the rotation settings, capped at `max`. A missing one is 0. */
 static enum err rotation_number(const struct json *root, const char *name, uint64_t max,
                                 uint64_t *out, struct errbuf *why)
 {
@@ -525,6 +536,7 @@ static enum err parse_rotation(struct arena *arena, const char *text, struct rot
     return ERR_OK;
 }
 
+/* If rotation is enabled, checks that there is at most one file, and parses the settings. */
 static enum err check_rotation(struct logging *logging, struct rotation *out, struct errbuf *why)
 {
     const struct logging_options *options = &logging->options;
@@ -544,14 +556,14 @@ static enum err check_rotation(struct logging *logging, struct rotation *out, st
     return parse_rotation(&logging->arena, options->rotation_json, out, why);
 }
 
-static int by_text(const void *a, const void *b)
+static int compare_strings(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
 /* Returns the names of the outputs in `merged`, sorted and without duplicates. "/dev/null" among them disables all. */
-static enum err merge_outputs(struct logging *logging, const char **merged, size_t *count_out,
-                              struct errbuf *why)
+static enum err normalize_outputs(struct logging *logging, const char **merged, size_t *count_out,
+                                  struct errbuf *why)
 {
     const struct logging_options *options = &logging->options;
     size_t count = 0;
@@ -588,7 +600,7 @@ static enum err merge_outputs(struct logging *logging, const char **merged, size
     if (count == 0) {
         merged[count++] = "stderr";
     }
-    qsort(merged, count, sizeof(*merged), by_text);
+    qsort(merged, count, sizeof(*merged), compare_strings);
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
         if (kept == 0 || strcmp(merged[kept - 1], merged[i]) != 0) {
@@ -599,8 +611,9 @@ static enum err merge_outputs(struct logging *logging, const char **merged, size
     return ERR_OK;
 }
 
-static enum err parse_form(const struct logging_options *options, struct log_options *out,
-                           struct errbuf *why)
+/* Validates --logger, and parses --log-format and --log-level. */
+static enum err parse_format_and_level(const struct logging_options *options,
+                                       struct log_options *out, struct errbuf *why)
 {
     if (strcmp(options->logger, "capnslog") == 0) {
         return errf(why, ERR_INVALID, "--logger=capnslog is removed in v3.5");
@@ -617,7 +630,8 @@ static enum err parse_form(const struct logging_options *options, struct log_opt
     return log_level_parse(slice_str(options->level), &out->level, why);
 }
 
-/* Compatibility: the priorities are upstream's, and a line that the journal rejects goes to standard error. */
+/* Sends a line to systemd's journal. Compatibility: the priorities are upstream's, and a line that the journal
+ * rejects goes to standard error. */
 static void journal_sink(void *ctx, enum log_level level, struct slice line)
 {
     enum { CRITICAL = 2, ERROR = 3, WARNING = 4, INFO = 6, DEBUG = 7 };
@@ -634,13 +648,14 @@ static void journal_sink(void *ctx, enum log_level level, struct slice line)
     }
 }
 
+/* Creates a sink for each output. With is_check, only validates them, and logs to standard error. */
 static enum err open_sinks(struct logging *logging, struct log_options *out, struct errbuf *why)
 {
     const struct logging_options *options = &logging->options;
     const char *merged[LOG_SINKS_MAX];
     struct rotation rotation;
     size_t count = 0;
-    TRY(merge_outputs(logging, merged, &count, why));
+    TRY(normalize_outputs(logging, merged, &count, why));
     TRY(check_rotation(logging, &rotation, why));
     logging->unknown_key = rotation.unknown_key;
     for (size_t i = 0; i < count; i++) {
@@ -695,7 +710,7 @@ FALLIBLE logging_open(const struct logging_options *options, struct logging **ou
         .clock = options->clock,
         .clock_ctx = options->clock_ctx,
     };
-    TRY(parse_form(options, &log_options, why));
+    TRY(parse_format_and_level(options, &log_options, why));
     struct logging *logging = NEW(struct logging);
     logging->options = *options;
     arena_init(&logging->arena);
