@@ -37,6 +37,7 @@ bool changefile_checksums_conflict(uint64_t a, uint64_t b)
     return a >> CRC_BITS == b >> CRC_BITS && a != b;
 }
 
+/* Extends the CRC half of a history checksum by a change's database key and row. 0 (no checksum) stays 0. */
 static uint64_t checksum_add(uint64_t checksum, struct revision revision, bool is_delete,
                              struct slice row)
 {
@@ -52,11 +53,11 @@ static uint64_t checksum_add(uint64_t checksum, struct revision revision, bool i
 /* ---- writing --------------------------------------------------------------------------------- */
 
 struct changefile_writer {
-    struct changefile_point users;
+    struct changefile_point users; /* the newest snapshot that changed users or roles */
     struct gzip_writer *gzip;
     struct buf text; /* records not yet compressed */
-    struct buf file;
-    uint64_t len;
+    struct buf file; /* the compressed output */
+    uint64_t len;    /* of all records, uncompressed */
     uint64_t changes;
     uint64_t checksum;
     struct revision last;
@@ -201,14 +202,14 @@ struct changefile_reader {
     struct file *file; /* the source, if opened by changefile_reader_open() */
     uint64_t offset;
     struct gzip_reader *gzip;
-    struct buf in;      /* compressed input */
-    size_t in_at;       /* bytes of `in` passed to gzip */
-    struct buf text;    /* decompressed records */
-    size_t text_at;     /* bytes of `text` already returned */
-    struct arena arena; /* of the last record */
-    bool is_inside;     /* between Begin and End */
-    bool is_member_end; /* the gzip member has ended with a valid checksum */
-    bool is_full;       /* gzip filled its output, and may have more without new input */
+    struct buf in;           /* compressed input */
+    size_t in_offset;        /* bytes of `in` passed to gzip */
+    struct buf text;         /* decompressed records */
+    size_t text_offset;      /* bytes of `text` already returned */
+    struct arena arena;      /* of the last record */
+    bool is_after_begin;     /* between Begin and End */
+    bool is_member_end;      /* the gzip member has ended with a valid checksum */
+    bool has_pending_output; /* gzip filled its output, and may have more without new input */
     struct revision last;
     uint64_t changes; /* since Begin */
     uint64_t checksum;
@@ -260,7 +261,7 @@ void changefile_reader_free(struct changefile_reader **reader)
 
 struct slice changefile_reader_rest(const struct changefile_reader *reader)
 {
-    return slice_skip(buf_slice(&reader->in), reader->in_at);
+    return slice_skip(buf_slice(&reader->in), reader->in_offset);
 }
 
 static FALLIBLE corrupt(const struct changefile_reader *reader, struct errbuf *why, const char *how)
@@ -268,36 +269,38 @@ static FALLIBLE corrupt(const struct changefile_reader *reader, struct errbuf *w
     return errf(why, ERR_CORRUPT, "%s: %s", reader->source.name, how);
 }
 
-/* Refills `in`. Returns ERR_EOF at the end of the source, or if other data follows a complete file. */
+/* Refills `in` if gzip needs input. Returns ERR_EOF at the end of the source, or if data other than gzip follows a
+ * complete member in a stream of concatenated backup files. */
 static FALLIBLE fill_in(struct changefile_reader *reader, struct errbuf *why)
 {
     size_t count = 0;
-    if (reader->is_full) {
+    if (reader->has_pending_output) {
         return ERR_OK;
     }
-    if (reader->in_at == reader->in.len) {
+    if (reader->in_offset == reader->in.len) {
         buf_reset(&reader->in);
-        reader->in_at = 0;
+        reader->in_offset = 0;
         TRY(reader->source.read(reader->source.ctx, buf_reserve(&reader->in, READ_STEP), READ_STEP,
                                 &count, why));
         reader->in.len = count;
     }
-    bool is_other = reader->file == NULL && reader->is_member_end && reader->in.len > 0 &&
-                    reader->in.data[reader->in_at] != GZIP_FIRST_BYTE;
-    return reader->in.len == 0 || is_other ? ERR_EOF : ERR_OK;
+    bool is_foreign_data = reader->file == NULL && reader->is_member_end && reader->in.len > 0 &&
+                           reader->in.data[reader->in_offset] != GZIP_FIRST_BYTE;
+    return reader->in.len == 0 || is_foreign_data ? ERR_EOF : ERR_OK;
 }
 
 /* Decompresses more input into `text`. Returns ERR_EOF if the source ends after a complete file. */
 static FALLIBLE fill_text(struct changefile_reader *reader, struct errbuf *why)
 {
-    size_t consumed = reader->text_at;
+    size_t consumed = reader->text_offset;
     if (consumed > 0) {
         memmove(reader->text.data, reader->text.data + consumed, reader->text.len - consumed);
         reader->text.len -= consumed;
-        reader->text_at = 0;
+        reader->text_offset = 0;
     }
     enum err err = fill_in(reader, why);
-    if (err == ERR_EOF && (!reader->is_member_end || reader->is_inside || reader->text.len > 0)) {
+    if (err == ERR_EOF &&
+        (!reader->is_member_end || reader->is_after_begin || reader->text.len > 0)) {
         return corrupt(reader, why, "the file is truncated");
     }
     TRY(err);
@@ -307,20 +310,20 @@ static FALLIBLE fill_text(struct changefile_reader *reader, struct errbuf *why)
     if (gzip_reader_add(reader->gzip, &in, &reader->text, &reader->is_member_end) != ERR_OK) {
         return corrupt(reader, why, "the file is corrupt, or is not a change file");
     }
-    reader->in_at += before - in.len;
-    reader->is_full = reader->text.len - len == GZIP_READER_STEP;
+    reader->in_offset += before - in.len;
+    reader->has_pending_output = reader->text.len - len == GZIP_READER_STEP;
     return ERR_OK;
 }
 
-/* Sets *out to the record at `text_at`. Returns false if it is incomplete, or with *err set if it is invalid. */
-static bool has_record(const struct changefile_reader *reader, struct slice *out, enum err *err)
+/* Sets *out to the record at `text_offset`. Returns false if it is incomplete, or with *err set if it is invalid. */
+static bool peek_record(const struct changefile_reader *reader, struct slice *out, enum err *err)
 {
     uint64_t len = 0;
-    if (reader->text_at == reader->text.len) {
+    if (reader->text_offset == reader->text.len) {
         return false;
     }
     const uint8_t *end = reader->text.data + reader->text.len;
-    const uint8_t *at = pbwire_get_varint(reader->text.data + reader->text_at, end, &len, err);
+    const uint8_t *at = pbwire_get_varint(reader->text.data + reader->text_offset, end, &len, err);
     if (at == NULL) {
         *err = *err == ERR_EOF ? ERR_OK : ERR_CORRUPT;
         return false;
@@ -333,6 +336,7 @@ static bool has_record(const struct changefile_reader *reader, struct slice *out
     return (size_t)(end - at) >= len;
 }
 
+/* Checks that the time and the revisions of a point are in range. */
 static FALLIBLE check_time(const struct changefile_reader *reader,
                            const struct changefile_point *point, struct errbuf *why)
 {
@@ -342,8 +346,9 @@ static FALLIBLE check_time(const struct changefile_reader *reader,
     return is_valid ? ERR_OK : corrupt(reader, why, "a timestamp or revision is out of range");
 }
 
-static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Begin *begin,
-                            struct changefile_record *out, struct errbuf *why)
+/* Each decode_*() function validates one kind of record against the reader's position, and fills `out`. */
+static FALLIBLE decode_begin(struct changefile_reader *reader, const Backuppb__Begin *begin,
+                             struct changefile_record *out, struct errbuf *why)
 {
     if (begin->format != FORMAT) {
         return errf(why, ERR_CORRUPT,
@@ -351,10 +356,10 @@ static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Be
                     "; use a newer release",
                     reader->source.name, begin->format);
     }
-    if (reader->is_inside || begin->revision < 0 || begin->revision > REVISION_MAIN_MAX) {
+    if (reader->is_after_begin || begin->revision < 0 || begin->revision > REVISION_MAIN_MAX) {
         return corrupt(reader, why, "a header record is invalid");
     }
-    reader->is_inside = true;
+    reader->is_after_begin = true;
     reader->changes = 0;
     reader->last = (struct revision){.main = begin->revision, .sub = UINT32_MAX};
     out->kind = CHANGEFILE_BEGIN;
@@ -366,11 +371,11 @@ static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Be
     return check_time(reader, &out->point, why);
 }
 
-static FALLIBLE check_change(struct changefile_reader *reader, const Backuppb__Change *change,
-                             struct changefile_record *out, struct errbuf *why)
+static FALLIBLE decode_change(struct changefile_reader *reader, const Backuppb__Change *change,
+                              struct changefile_record *out, struct errbuf *why)
 {
     out->revision = (struct revision){.main = change->revision, .sub = change->sub};
-    if (!reader->is_inside || change->revision > REVISION_MAIN_MAX ||
+    if (!reader->is_after_begin || change->revision > REVISION_MAIN_MAX ||
         revision_cmp(reader->last, out->revision) >= 0) {
         return corrupt(reader, why, "a change is out of order");
     }
@@ -383,10 +388,10 @@ static FALLIBLE check_change(struct changefile_reader *reader, const Backuppb__C
     return ERR_OK;
 }
 
-static FALLIBLE check_point(struct changefile_reader *reader, const Backuppb__Point *point,
-                            struct changefile_record *out, struct errbuf *why)
+static FALLIBLE decode_point(struct changefile_reader *reader, const Backuppb__Point *point,
+                             struct changefile_record *out, struct errbuf *why)
 {
-    if (!reader->is_inside || point->revision < reader->last.main) {
+    if (!reader->is_after_begin || point->revision < reader->last.main) {
         return corrupt(reader, why, "a timestamp is out of order");
     }
     out->kind = CHANGEFILE_POINT;
@@ -397,14 +402,14 @@ static FALLIBLE check_point(struct changefile_reader *reader, const Backuppb__Po
     return check_time(reader, &out->point, why);
 }
 
-static FALLIBLE check_end(struct changefile_reader *reader, const Backuppb__End *end,
-                          struct changefile_record *out, struct errbuf *why)
+static FALLIBLE decode_end(struct changefile_reader *reader, const Backuppb__End *end,
+                           struct changefile_record *out, struct errbuf *why)
 {
-    if (!reader->is_inside || end->revision < reader->last.main ||
+    if (!reader->is_after_begin || end->revision < reader->last.main ||
         end->changes != reader->changes) {
         return corrupt(reader, why, "changes are missing");
     }
-    reader->is_inside = false;
+    reader->is_after_begin = false;
     out->kind = CHANGEFILE_END;
     out->point = (struct changefile_point){.revision = end->revision,
                                            .ms = end->time,
@@ -425,18 +430,18 @@ static FALLIBLE read_record(struct changefile_reader *reader, struct slice bytes
     }
     *out = (struct changefile_record){0};
     if (record->begin != NULL) {
-        return check_begin(reader, record->begin, out, why);
+        return decode_begin(reader, record->begin, out, why);
     }
     if (record->change != NULL) {
-        return check_change(reader, record->change, out, why);
+        return decode_change(reader, record->change, out, why);
     }
     if (record->point != NULL) {
-        return check_point(reader, record->point, out, why);
+        return decode_point(reader, record->point, out, why);
     }
     if (record->end != NULL) {
-        return check_end(reader, record->end, out, why);
+        return decode_end(reader, record->end, out, why);
     }
-    if ((record->lease == NULL && record->hash == NULL) || !reader->is_inside) {
+    if ((record->lease == NULL && record->hash == NULL) || !reader->is_after_begin) {
         return corrupt(reader, why, "a record has an unknown type");
     }
     if (record->hash != NULL) {
@@ -457,20 +462,20 @@ FALLIBLE changefile_reader_next(struct changefile_reader *reader, struct changef
 {
     struct slice bytes;
     enum err err = ERR_OK;
-    while (!has_record(reader, &bytes, &err)) {
+    while (!peek_record(reader, &bytes, &err)) {
         if (err != ERR_OK) {
             return corrupt(reader, why, "a record cannot be read");
         }
         TRY(fill_text(reader, why));
     }
-    reader->text_at = (size_t)(bytes.data - reader->text.data) + bytes.len;
+    reader->text_offset = (size_t)(bytes.data - reader->text.data) + bytes.len;
     uint64_t before = reader->checksum;
     TRY(read_record(reader, bytes, out, why));
     out->checksum_before = before;
     out->checksum = reader->checksum;
     /* An End record is returned only after the gzip checksum has been verified. */
     while (out->kind == CHANGEFILE_END && !reader->is_member_end &&
-           reader->text_at == reader->text.len) {
+           reader->text_offset == reader->text.len) {
         TRY(fill_text(reader, why));
     }
     return ERR_OK;

@@ -9,12 +9,12 @@
 #include "env/env.h"
 #include "storage/revision.h"
 
-/* A point in time, and the revision that the store had then. */
+/* A timestamp: a time, and the revision that the store had then. */
 struct changefile_point {
     int64_t revision;
     int64_t ms;               /* since 1970; 0: not known */
     int64_t compact_revision; /* a lower bound of the cluster's; 0: not known */
-    bool is_after_step;       /* `ms` and the previous point's time are not from one steady clock */
+    bool is_after_step;       /* a clock step, restart or stall since the previous point */
 };
 
 /* The history that a change file belongs to. */

@@ -46,21 +46,24 @@ void backup_end_extend(struct backup_end *end, struct backup_end other)
 
 void backup_ends_add(struct backup_ends *ends, struct backup_end end)
 {
-    size_t at = 0;
-    while (at < ends->count && ends->items[at].timeline > end.timeline) {
-        at++;
+    size_t position = 0;
+    while (position < ends->count && ends->items[position].timeline > end.timeline) {
+        position++;
     }
-    if (at < ends->count && ends->items[at].timeline == end.timeline) {
-        backup_end_extend(&ends->items[at], end);
-    } else if (end.snapshot.revision != 0 && at < ARRAY_LEN(ends->items)) {
+    if (position < ends->count && ends->items[position].timeline == end.timeline) {
+        backup_end_extend(&ends->items[position], end);
+    } else if (end.snapshot.revision != 0 && position < ARRAY_LEN(ends->items)) {
+        /* Insert in order. A full list loses its oldest timeline. */
         ends->count += ends->count < ARRAY_LEN(ends->items);
-        memmove(&ends->items[at + 1], &ends->items[at], (ends->count - 1 - at) * sizeof(end));
-        ends->items[at] = end;
+        memmove(&ends->items[position + 1], &ends->items[position],
+                (ends->count - 1 - position) * sizeof(end));
+        ends->items[position] = end;
     }
 }
 
-static void add_label(struct backup_ends *ends, struct backup_folder *folder,
-                      const struct backup_file *snapshot)
+/* Adds the ends that a snapshot's label lists for earlier timelines. */
+static void add_ends_from_label(struct backup_ends *ends, struct backup_folder *folder,
+                                const struct backup_file *snapshot)
 {
     const struct backup_notes notes =
         backup_snapshot_read_notes(folder->disk, backup_folder_path(folder, snapshot));
@@ -74,14 +77,16 @@ static void add_label(struct backup_ends *ends, struct backup_folder *folder,
 void backup_ends_collect(struct backup_ends *ends, struct backup_folder *folder, uint64_t timeline)
 {
     uint64_t selected = folder->timeline;
-    /* Labels come first, because a timeline that has lost its only snapshot must stay in the list. */
+    /* Read the labels before the file names: backup_ends_add() ignores a new timeline without a snapshot, and one
+     * that has lost its only snapshot must stay in the list. */
     for (size_t i = 0; i < folder->all_count && folder->all[i].timeline <= timeline; i++) {
         if (folder->all[i].is_snapshot) {
-            add_label(ends, folder, &folder->all[i]);
+            add_ends_from_label(ends, folder, &folder->all[i]);
         }
     }
-    for (bool has = backup_folder_select_first(folder); has && folder->timeline < timeline;
-         has = backup_folder_select_next(folder)) {
+    for (bool has_timeline = backup_folder_select_first(folder);
+         has_timeline && folder->timeline < timeline;
+         has_timeline = backup_folder_select_next(folder)) {
         backup_ends_add(ends, backup_end_of_folder(folder));
     }
     backup_folder_select(folder, selected);
@@ -92,7 +97,7 @@ struct backup_end backup_end_expected(struct backup_folder *folder,
 {
     struct backup_end end = {.timeline = folder->timeline};
     struct backup_ends ends = {0};
-    uint64_t newest = 0; /* of the timelines with a snapshot, as retention counts them */
+    uint64_t newest = 0; /* the newest timeline that has a snapshot */
     for (size_t i = 0; i < folder->all_count; i++) {
         newest = folder->all[i].is_snapshot ? folder->all[i].timeline : newest;
     }

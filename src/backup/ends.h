@@ -1,11 +1,13 @@
-/* The ends of timelines: how far their files reached when a later timeline began.
+/* The end of a timeline (one history of the cluster, see backup/folder.h) is its highest revision and its newest
+ * snapshot. Recording the ends lets a restore detect that a timeline's last files are missing.
  *
- * status.json shows that the newest files of the current timeline are lost. An ended timeline has no such report, and
- * none of its files knows that it is the last. So the label of each snapshot lists the ends of the timelines before it,
- * which also reaches off-site copies and concatenated input.
+ * status.json has the end of the current timeline. For earlier timelines, each snapshot lists the ends in its label,
+ * a header that the service writes into the file (backup/snapshot.h). Labels also reach off-site copies and
+ * concatenated input.
  *
- * The list has only the newest RETENTION_ENDED_TIMELINES timelines that had a snapshot. Retention and thinning keep the
- * last state of exactly these, so a listed file that is gone was lost, or was deleted with its whole timeline.
+ * The list has only the newest RETENTION_ENDED_TIMELINES timelines that had a snapshot. Retention and thinning keep
+ * the newest snapshot of these, and the changes after it. So a listed file that is gone was lost, or was deleted
+ * with its whole timeline.
  *
  * Threads: one at a time; the functions that take a folder block. */
 #ifndef BACKUP_ENDS_H

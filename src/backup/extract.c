@@ -15,11 +15,12 @@ struct extract {
     bool is_continued;
 };
 
-static FALLIBLE explain(const struct extract *e, enum err err)
+static FALLIBLE source_error(const struct extract *e, enum err err)
 {
     return errf(e->why, err, "%s: %s", e->snapshot, bolt_tx_why(e->source.tx));
 }
 
+/* Copies a row of the snapshot if its key is in the range, or if it belongs to the newest revision. */
 static enum err copy_row(void *ctx, const struct bolt_item *item)
 {
     struct extract *e = ctx;
@@ -55,10 +56,10 @@ static FALLIBLE copy_keys(struct extract *e)
                                &is_tombstone); /* copy_row() reports an error */
         return backup_database_scan(&e->source, BUCKET_KEY, copy_row, e, e->why);
     }
-    return err == ERR_NOT_FOUND ? ERR_OK : explain(e, err);
+    return err == ERR_NOT_FOUND ? ERR_OK : source_error(e, err);
 }
 
-/* Copies the marks of the last compaction, so that compacted revisions stay unreadable. */
+/* Copies the compact revision from bucket `meta`, so that compacted revisions stay unreadable. */
 static FALLIBLE copy_compaction(struct extract *e)
 {
     static const char *const names[] = {"finishedCompactRev", "scheduledCompactRev"};
@@ -73,7 +74,7 @@ static FALLIBLE copy_compaction(struct extract *e)
         if (err == ERR_OK) {
             TRY(batch_put(&e->batch, BUCKET_META, slice_str(names[i]), value));
         } else if (err != ERR_NOT_FOUND) {
-            return explain(e, err);
+            return source_error(e, err);
         }
     }
     return ERR_OK;
@@ -100,6 +101,6 @@ FALLIBLE backup_extract(const struct backup_replay *replay, bool is_continued, s
     enum err err = copy_snapshot(&e);
     replay->folder->unreadable = err == ERR_CORRUPT ? replay->chain->snapshot : NULL;
     err = err == ERR_OK ? backup_replay_run(replay, &findings, why) : err;
-    buf_fini(&findings.guessed_leases);
+    buf_fini(&findings.default_ttl_leases);
     return err;
 }

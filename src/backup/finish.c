@@ -10,11 +10,13 @@
 struct compaction {
     const struct backup_rows *database;
     int64_t revision;
-    struct backup_newest newest;
-    struct batch batch;
+    struct backup_newest newest; /* each key's newest row at `revision` */
+    struct batch batch;          /* writes the compacted copy */
 };
 
-/* A tombstone exactly at the compact revision stays, as in etcd: it may be the store's last row. */
+/* Copies a row if it survives the compaction: it is after the compact revision, is the empty row of a revision bump,
+ * or is its key's newest put. A tombstone exactly at the compact revision also stays, as in etcd, because it may be
+ * the store's last row. */
 static enum err copy_row(void *ctx, const struct backup_row *row)
 {
     struct compaction *c = ctx;
@@ -27,6 +29,7 @@ static enum err copy_row(void *ctx, const struct backup_row *row)
                    : ERR_OK;
 }
 
+/* Copies a bucket if it exists. Bucket `key` is only created, because copy_row() fills it. */
 static FALLIBLE copy_bucket(struct compaction *c, struct bolt_tx *tx, enum backend_bucket name)
 {
     struct bolt_bucket *from = NULL;
@@ -65,12 +68,13 @@ static FALLIBLE copy_other_buckets(struct compaction *c)
 static FALLIBLE copy_all(struct compaction *c, struct errbuf *why)
 {
     uint8_t bytes[TOMBSTONE_LEN];
-    struct slice mark = revision_encode((struct revision){.main = c->revision}, false, bytes);
+    struct slice encoded_revision =
+        revision_encode((struct revision){.main = c->revision}, false, bytes);
     TRY(backup_newest_init(&c->newest, c->database, c->revision, why));
     TRY(copy_other_buckets(c));
     TRY(backup_rows_each(c->database, INT64_MAX, copy_row, c, why));
-    TRY(batch_put(&c->batch, BUCKET_META, SLICE("scheduledCompactRev"), mark));
-    return batch_put(&c->batch, BUCKET_META, SLICE("finishedCompactRev"), mark);
+    TRY(batch_put(&c->batch, BUCKET_META, SLICE("scheduledCompactRev"), encoded_revision));
+    return batch_put(&c->batch, BUCKET_META, SLICE("finishedCompactRev"), encoded_revision);
 }
 
 FALLIBLE backup_compact(const struct backup_rows *database, int64_t revision, struct errbuf *why)
@@ -109,7 +113,8 @@ static int compare_ids(const void *left, const void *right)
     return THREE_WAY(a, b);
 }
 
-static enum err note_lease(void *ctx, const struct backup_row *row)
+/* Marks the row's lease as attached if the row is its key's newest. */
+static enum err mark_attached(void *ctx, const struct backup_row *row)
 {
     struct attachment *a = ctx;
     const int64_t *found = bsearch(&row->lease, a->leases, a->count, sizeof(*found), compare_ids);
@@ -131,7 +136,7 @@ FALLIBLE backup_keep_attached(const struct backup_rows *database, struct buf *le
     qsort(a.leases, a.count, sizeof(a.leases[0]), compare_ids);
     a.is_attached = mem_array(a.count, sizeof(a.is_attached[0]));
     enum err err = backup_newest_init(&a.newest, database, INT64_MAX, why);
-    err = err == ERR_OK ? backup_rows_each(database, INT64_MAX, note_lease, &a, why) : err;
+    err = err == ERR_OK ? backup_rows_each(database, INT64_MAX, mark_attached, &a, why) : err;
     for (size_t i = 0; i < a.count; i++) {
         if (a.is_attached[i]) {
             a.leases[kept++] = a.leases[i];

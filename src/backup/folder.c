@@ -14,10 +14,11 @@
 struct listing {
     struct backup_folder *folder;
     size_t cap;
-    bool with_sent;
-    size_t recounted;
+    bool with_sent;   /* include uploaded change files that were renamed to NAME.sent */
+    size_t recounted; /* the number of backup files that a second listing found */
 };
 
+/* Parses the name of an uploaded change file that --delete-sent has renamed to NAME.sent. */
 static bool parse_sent(const char *name, struct backup_file *out)
 {
     size_t len = strlen(name);
@@ -25,9 +26,9 @@ static bool parse_sent(const char *name, struct backup_file *out)
     if (len <= end || strcmp(name + len - end, BACKUP_SENT_END) != 0) {
         return false;
     }
-    char *original = mem_printf("%.*s", (int)(len - end), name);
-    bool is_valid = backup_file_parse(original, out) && !out->is_snapshot;
-    mem_free(original);
+    char *unsuffixed = mem_printf("%.*s", (int)(len - end), name);
+    bool is_valid = backup_file_parse(unsuffixed, out) && !out->is_snapshot;
+    mem_free(unsuffixed);
     out->name = name;
     out->is_sent = true;
     return is_valid;
@@ -54,7 +55,7 @@ static void count_name(const char *name, void *ctx)
         backup_file_parse(name, &file) || (listing->with_sent && parse_sent(name, &file));
 }
 
-static int compare(const void *left, const void *right)
+static int compare_files(const void *left, const void *right)
 {
     const struct backup_file *a = left;
     const struct backup_file *b = right;
@@ -73,6 +74,7 @@ static int compare(const void *left, const void *right)
     return strcmp(a->name, b->name);
 }
 
+/* Sets the size of each listed file, and drops the files that no longer exist. */
 static FALLIBLE read_sizes(struct backup_folder *folder, struct errbuf *why)
 {
     size_t kept = 0;
@@ -101,6 +103,7 @@ FALLIBLE backup_check_local(const char *path, struct errbuf *why)
     bool has_user = memchr(path, '@', (size_t)(colon - path)) != NULL;
     /* restic and rclone write s3:bucket/path. */
     bool is_s3 = strncmp(path, "s3:", 3) == 0;
+    /* Remote forms: s3:..., host:, host:/path, host:~/path, and user@host:path unless a digit follows the colon. */
     if (is_s3 || next == 0 || next == '/' || next == '~' ||
         (has_user && (next < '0' || next > '9'))) {
         /* The address is not repeated, because it may contain a password. */
@@ -121,8 +124,8 @@ static FALLIBLE open_folder(struct disk *disk, const char *path, bool with_sent,
     out->path = arena_strndup(&out->arena, path, strlen(path));
     enum err err = backup_check_local(path, why);
     bool is_stable = false;
-    /* A listing is not atomic: during a merge, it can miss both the merged file and its parts. The second count
-     * differs then. */
+    /* List until two listings agree on the number of files. A listing is not atomic: during a merge, it can miss
+     * both the merged file and its parts. */
     for (int i = 0; i < LIST_TRIES && err == ERR_OK && !is_stable; i++) {
         out->all_count = listing.recounted = 0;
         err = disk_list(disk, path, add_name, &listing, why);
@@ -136,7 +139,7 @@ static FALLIBLE open_folder(struct disk *disk, const char *path, bool with_sent,
         return err;
     }
     if (out->all_count > 0) {
-        qsort(out->all, out->all_count, sizeof(out->all[0]), compare);
+        qsort(out->all, out->all_count, sizeof(out->all[0]), compare_files);
         backup_folder_select(out, out->all[out->all_count - 1].timeline);
     }
     return ERR_OK;
@@ -259,6 +262,7 @@ void backup_chain_from(struct backup_folder *folder, int64_t after, int64_t revi
     size_t i = 0;
     *out = (struct backup_chain){.after = after, .last = after};
     out->changes = arena_alloc(&folder->arena, folder->count * sizeof(out->changes[0]));
+    /* Greedy: among the files that begin within the chain so far, append the one that reaches furthest. */
     while (out->last < revision) {
         for (; i < folder->count && folder->files[i].after <= out->last; i++) {
             const struct backup_file *file = &folder->files[i];
@@ -274,8 +278,9 @@ void backup_chain_from(struct backup_folder *folder, int64_t after, int64_t revi
     }
 }
 
-static void follow(struct backup_folder *folder, const struct backup_file *snapshot,
-                   int64_t revision, struct backup_chain *out)
+/* Builds the chain from `snapshot` to `revision`, or to the first gap. */
+static void chain_from_snapshot(struct backup_folder *folder, const struct backup_file *snapshot,
+                                int64_t revision, struct backup_chain *out)
 {
     backup_chain_from(folder, snapshot->last, revision, out);
     out->snapshot = snapshot;
@@ -337,7 +342,7 @@ FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct 
                     "revision %" PRId64,
                     folder->path, first->last);
     }
-    follow(folder, snapshot, revision, out);
+    chain_from_snapshot(folder, snapshot, revision, out);
     const struct backup_file *later = file_after_gap(folder, out);
     if (out->last >= revision || (revision == INT64_MAX && later == NULL)) {
         return ERR_OK;
@@ -366,12 +371,13 @@ void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, 
         }
     }
     if (snapshot != NULL) {
-        follow(folder, snapshot, revision, &other);
+        chain_from_snapshot(folder, snapshot, revision, &other);
         *chain = other.last >= revision ? other : *chain;
     }
 }
 
-/* Times are compared as they appear in file names. */
+/* is_newer: `snapshot` is newer than the chain's. is_due: it is not after the target. Times are compared in whole
+ * seconds, as in file names. */
 bool backup_chain_skips(const struct backup_chain *chain, int64_t revision, int64_t ms,
                         struct changefile_point snapshot)
 {
@@ -390,7 +396,7 @@ bool backup_span_after(struct backup_folder *folder, int64_t revision, struct ba
     if (first == NULL) {
         return false;
     }
-    follow(folder, first, INT64_MAX, &chain);
+    chain_from_snapshot(folder, first, INT64_MAX, &chain);
     *out = (struct backup_span){.first = first, .last = chain.last};
     for (size_t i = 0; i < folder->count; i++) {
         const struct backup_file *file = &folder->files[i];
@@ -407,6 +413,7 @@ bool backup_span_after(struct backup_folder *folder, int64_t revision, struct ba
     return true;
 }
 
+/* Returns true if no change file ends within or before the span, as after retention has deleted the old ones. */
 static bool is_before_all_changes(const struct backup_folder *folder,
                                   const struct backup_span *span)
 {
@@ -418,7 +425,8 @@ static bool is_before_all_changes(const struct backup_folder *folder,
     return true;
 }
 
-/* Returns true if a snapshot of the span `later` records a gap after the revision. */
+/* Returns true if a snapshot of the span `later` records in its label (backup/snapshot.h) that the changes after
+ * `revision` were lost. */
 static bool is_labeled_gap(struct backup_folder *folder, int64_t revision,
                            const struct backup_span *later)
 {
@@ -451,6 +459,8 @@ static bool has_recorded_gap(struct backup_folder *folder, struct backup_span sp
     return true;
 }
 
+/* Returns true if the service may have deleted the changes after `span` on purpose: its record of deletions
+ * (backup/ledger.h) covers them, or is missing. */
 static bool may_have_expired(const struct backup_folder *folder, const struct backup_span *span)
 {
     struct ledger ledger;
@@ -464,6 +474,7 @@ bool backup_gap_after(struct backup_folder *folder, const struct backup_span *sp
                       int64_t *first_out, int64_t *last_out)
 {
     const struct backup_file *next = snapshot_after(folder, span->last);
+    /* An old snapshot whose change files have expired is not followed by a gap. */
     if (next != NULL && is_before_all_changes(folder, span) && may_have_expired(folder, span) &&
         !has_recorded_gap(folder, *span)) {
         return false;

@@ -73,7 +73,7 @@ FALLIBLE backup_check_local(const char *path, struct errbuf *why);
  * other errors of the disk. */
 FALLIBLE backup_folder_open(struct disk *disk, const char *path, struct backup_folder *out,
                             struct errbuf *why);
-/* As backup_folder_open(), but also lists the files that --delete-sent keeps for the proof. */
+/* As backup_folder_open(), but also lists the files that --delete-sent keeps as NAME.sent (backup/sent.h). */
 FALLIBLE backup_folder_open_with_sent(struct disk *disk, const char *path,
                                       struct backup_folder *out, struct errbuf *why);
 void backup_folder_fini(struct backup_folder *folder);
@@ -101,6 +101,7 @@ const char *backup_folder_path(struct backup_folder *folder, const struct backup
 
 /* ---- chains and spans ------------------------------------------------------------------------ */
 
+/* The files that restore a revision: a snapshot and the change files after it. */
 struct backup_chain {
     const struct backup_file *snapshot; /* NULL: the chain starts at `after`, without a snapshot */
     int64_t after;                      /* the snapshot's revision */

@@ -6,9 +6,10 @@
 
 /* ---- choosing files -------------------------------------------------------------------------- */
 
-/* The change files of a timeline. periods[i] is the number of snapshots before the end of files[i]. Only files of
- * one period are merged, because the changes after a snapshot are retained longer than those before it. */
-struct run {
+/* The change files of a timeline, in revision order. A period is the stretch between two snapshots, and periods[i]
+ * is the number of snapshots before the end of files[i]. Only files of one period are merged, because the changes
+ * after a snapshot are retained longer than those before it. */
+struct change_list {
     const struct backup_file **files;
     size_t *periods;
     size_t count;
@@ -24,50 +25,52 @@ static size_t count_snapshots(const struct backup_folder *folder, int64_t before
     return count;
 }
 
-static struct run all_changes(struct backup_folder *folder)
+static struct change_list list_change_files(struct backup_folder *folder)
 {
-    struct run run = {0};
-    run.files = arena_alloc(&folder->arena, folder->count * sizeof(run.files[0]));
-    run.periods = arena_alloc(&folder->arena, folder->count * sizeof(run.periods[0]));
+    struct change_list list = {0};
+    list.files = arena_alloc(&folder->arena, folder->count * sizeof(list.files[0]));
+    list.periods = arena_alloc(&folder->arena, folder->count * sizeof(list.periods[0]));
     for (size_t i = 0; i < folder->count; i++) {
         if (!folder->files[i].is_snapshot) {
-            run.files[run.count] = &folder->files[i];
-            run.periods[run.count++] = count_snapshots(folder, folder->files[i].last);
+            list.files[list.count] = &folder->files[i];
+            list.periods[list.count++] = count_snapshots(folder, folder->files[i].last);
         }
     }
-    return run;
+    return list;
 }
 
 /* Returns true if file `next` can be added to the merge that starts at file `first` and has `size` bytes so far. */
-static bool may_follow(const struct run *run, size_t first, size_t next, uint64_t size,
+static bool may_follow(const struct change_list *list, size_t first, size_t next, uint64_t size,
                        const char *pinned)
 {
-    const struct backup_file *file = run->files[next];
-    if (size + file->size > run->bytes_max || (pinned != NULL && strcmp(file->name, pinned) == 0)) {
+    const struct backup_file *file = list->files[next];
+    if (size + file->size > list->bytes_max ||
+        (pinned != NULL && strcmp(file->name, pinned) == 0)) {
         return false;
     }
     if (next == first) {
         return true;
     }
-    const struct backup_file *before = run->files[next - 1];
+    const struct backup_file *before = list->files[next - 1];
     bool is_later = file->after > before->after && file->last > before->last;
-    /* The time in a name must be the latest in its file (backup/lookup.c), also after the clock was set back. */
+    /* The file must extend the previous one without a gap, in the same period. Its time must not go back, because
+     * the merged file is named after it, and backup/lookup.c takes the time in a name as the latest in the file. */
     return is_later && file->after <= before->last && file->ms >= before->ms &&
-           run->periods[next] == run->periods[first];
+           list->periods[next] == list->periods[first];
 }
 
 /* Finds the first sequence of two or more files in [from, to) that can be merged. */
-static bool choose_between(const struct run *run, size_t from, size_t to, const char *pinned,
-                           struct joining *out)
+static bool choose_between(const struct change_list *list, size_t from, size_t to,
+                           const char *pinned, struct joining *out)
 {
     for (size_t first = from; first < to; first++) {
         uint64_t size = 0;
         size_t end = first;
-        while (end < to && may_follow(run, first, end, size, pinned)) {
-            size += run->files[end++]->size;
+        while (end < to && may_follow(list, first, end, size, pinned)) {
+            size += list->files[end++]->size;
         }
         if (end - first >= 2) {
-            *out = (struct joining){.files = &run->files[first], .count = end - first};
+            *out = (struct joining){.files = &list->files[first], .count = end - first};
             return true;
         }
     }
@@ -77,20 +80,22 @@ static bool choose_between(const struct run *run, size_t from, size_t to, const 
 bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pinned,
                     uint64_t bytes_max, struct joining *out)
 {
-    struct run run = all_changes(folder);
-    run.bytes_max = bytes_max;
+    struct change_list list = list_change_files(folder);
+    list.bytes_max = bytes_max;
     size_t newest = count_snapshots(folder, INT64_MAX);
-    size_t open = 0; /* the first file that ends after the newest snapshot */
-    while (open < run.count && run.periods[open] < newest) {
-        open++;
+    size_t first_recent = 0; /* the first file that ends after the newest snapshot */
+    while (first_recent < list.count && list.periods[first_recent] < newest) {
+        first_recent++;
     }
-    if (choose_between(&run, 0, open, pinned, out)) {
+    /* Merge the files before the newest snapshot first. Those after it wait until JOINING_COUNT new ones exist. */
+    if (choose_between(&list, 0, first_recent, pinned, out)) {
         return true;
     }
-    while (open < run.count && run.files[open]->after < joined) {
-        open++;
+    while (first_recent < list.count && list.files[first_recent]->after < joined) {
+        first_recent++;
     }
-    return run.count - open >= JOINING_COUNT && choose_between(&run, open, run.count, pinned, out);
+    return list.count - first_recent >= JOINING_COUNT &&
+           choose_between(&list, first_recent, list.count, pinned, out);
 }
 
 bool joining_is_redundant(const struct backup_folder *folder, const struct backup_file *file)
@@ -114,16 +119,16 @@ static FALLIBLE append_file(struct disk *disk, const char *from, struct file *to
 {
     struct file *file = NULL;
     struct buf piece = {0};
-    uint64_t at = 0;
+    uint64_t read_offset = 0;
     size_t count = 0;
     TRY(disk_open(disk, from, FILE_READ, &file, why));
     uint8_t *data = buf_reserve(&piece, COPY_STEP);
     enum err err = ERR_OK;
     do {
-        err = file_pread(file, data, COPY_STEP, at, &count, why);
+        err = file_pread(file, data, COPY_STEP, read_offset, &count, why);
         if (err == ERR_OK && count > 0) {
             err = file_pwrite(to, data, count, *offset, why);
-            at += count;
+            read_offset += count;
             *offset += count;
         }
     } while (err == ERR_OK && count > 0);
@@ -132,8 +137,8 @@ static FALLIBLE append_file(struct disk *disk, const char *from, struct file *to
     return err;
 }
 
-/* Releases without history checksums kept the time of a file's last revision only in its name. An empty change
- * file preserves that time in the merged one. */
+/* For a file of an old release, which has no history checksum and the time of its last revision only in its name:
+ * appends an empty change file that preserves this time. */
 static FALLIBLE append_time(const struct backup_file *file, const struct changefile_record *end,
                             struct file *to, uint64_t *offset, struct errbuf *why)
 {
@@ -152,7 +157,7 @@ static FALLIBLE append_time(const struct backup_file *file, const struct changef
     return err;
 }
 
-/* The file is validated first, because corruption in one part would make the whole merged file unreadable. */
+/* Validates a change file and appends it. Corruption in one input would make the whole merged file unreadable. */
 static FALLIBLE append_checked(struct backup_folder *folder, const struct backup_file *file,
                                struct file *to, uint64_t *offset, struct errbuf *why)
 {
@@ -168,8 +173,9 @@ static FALLIBLE append_checked(struct backup_folder *folder, const struct backup
     return append_time(file, &end, to, offset, why);
 }
 
-static FALLIBLE write_part(struct backup_folder *folder, const struct joining *joining,
-                           const char *part, struct errbuf *why)
+/* Concatenates the chosen files into the temporary file `part`. */
+static FALLIBLE write_merged(struct backup_folder *folder, const struct joining *joining,
+                             const char *part, struct errbuf *why)
 {
     struct file *file = NULL;
     uint64_t offset = 0;
@@ -195,7 +201,7 @@ FALLIBLE joining_do(struct backup_folder *folder, const struct joining *joining,
     const char *path = arena_printf(&folder->arena, "%s/%s", folder->path, buf_cstr(&name));
     const char *part = arena_printf(&folder->arena, "%s" BACKUP_PART, path);
     buf_fini(&name);
-    enum err err = write_part(folder, joining, part, why);
+    enum err err = write_merged(folder, joining, part, why);
     if (err == ERR_OK) {
         err = backup_store_part(folder->disk, part, path, why);
     }

@@ -1,3 +1,8 @@
+/* The file consists of 32-byte big-endian records, padded with zeros to a multiple of RESERVED_BYTES:
+ *
+ *   offset  0                    8                 16                24
+ *   header  CRC, notice count    horizon timeline  horizon revision  grace period
+ *   notice  snapshot's timeline  its revision      its time          remaining time */
 #include "backup/ledger.h"
 
 #include "backup/store.h"
@@ -17,11 +22,13 @@ static int64_t get_duration(const uint8_t *bytes)
     return ms < LEDGER_NOTICE_MS ? (int64_t)ms : LEDGER_NOTICE_MS;
 }
 
+/* Rounds up to ROUND_MS, so that a countdown rarely changes the file. */
 static void put_duration(uint8_t *bytes, int64_t ms)
 {
     put_be64(bytes, (uint64_t)((ms + ROUND_MS - 1) / ROUND_MS * ROUND_MS));
 }
 
+/* Returns the CRC of the header, without the CRC field, and of `count` notices. */
 static uint32_t checksum(const uint8_t *bytes, size_t count)
 {
     return crc32c(0, bytes + CRC_BYTES, (count + 1) * RECORD_BYTES - CRC_BYTES);
@@ -100,7 +107,7 @@ void ledger_fini(struct ledger *ledger)
     *ledger = (struct ledger){0};
 }
 
-static const char *path_in(struct backup_folder *folder)
+static const char *ledger_path(struct backup_folder *folder)
 {
     return arena_printf(&folder->arena, "%s/" LEDGER_NAME, folder->path);
 }
@@ -115,7 +122,7 @@ FALLIBLE ledger_write(struct ledger *ledger, struct backup_folder *folder, struc
         return ERR_OK;
     }
     buf_reset(&ledger->stored);
-    TRY(disk_open(folder->disk, path_in(folder), FILE_WRITE | FILE_CREATE, &file, why));
+    TRY(disk_open(folder->disk, ledger_path(folder), FILE_WRITE | FILE_CREATE, &file, why));
     enum err err = file_pwrite(file, bytes, len, 0, why);
     err = err == ERR_OK ? file_sync(file, why) : err;
     file_close(&file);
@@ -127,6 +134,7 @@ FALLIBLE ledger_write(struct ledger *ledger, struct backup_folder *folder, struc
 FALLIBLE ledger_move_horizon(struct ledger *ledger, struct backup_folder *folder, uint64_t timeline,
                              int64_t revision, struct errbuf *why)
 {
+    /* The horizon is already at or after `revision`. */
     if (ledger_is_before_horizon(ledger, timeline, revision - 1)) {
         return ERR_OK;
     }
@@ -135,8 +143,9 @@ FALLIBLE ledger_move_horizon(struct ledger *ledger, struct backup_folder *folder
     if (ledger_write(ledger, folder, NULL) == ERR_OK) {
         return ERR_OK;
     }
-    /* A full copy-on-write file system cannot overwrite, and only the deletion of the changes helps it. */
-    enum err err = backup_delete(folder->disk, path_in(folder), why);
+    /* Delete the outdated ledger instead of failing. A full copy-on-write file system cannot overwrite a file, and
+     * the caller must still be able to delete changes to free space. */
+    enum err err = backup_delete(folder->disk, ledger_path(folder), why);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 

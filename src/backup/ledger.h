@@ -1,9 +1,12 @@
-/* The ledger of a backup directory: which changes the service has deleted, and which daily snapshots it has
- * announced for deletion.
+/* The ledger is a small file in which the backup service records its deletions:
+ *
+ *   horizon  the position up to which change files were deleted on purpose; a file missing after it was lost
+ *   notices  countdowns for daily snapshots that will be deleted for lack of space, so that an operator can react
+ *   grace    a countdown during which lack of space deletes no restore point
  *
  * It matters most on a full volume, where status.json cannot be replaced. So it is a file of its own, which is
- * overwritten in place (docs/internals/formats/backup.md). A torn or lost ledger is harmless: the announcements
- * start again, and the change files that are gone count as expired.
+ * overwritten in place (docs/internals/formats/backup.md). A torn or lost ledger is harmless: the notices start
+ * again, and the change files that are gone count as expired.
  *
  * Threads: one at a time; blocks. */
 #ifndef BACKUP_LEDGER_H
@@ -38,9 +41,11 @@ void ledger_fini(struct ledger *ledger);
 /* Does nothing if the file is up to date. Times are rounded up to ten minutes. */
 FALLIBLE ledger_write(struct ledger *ledger, struct backup_folder *folder, struct errbuf *why);
 
-/* Call this before deleting changes up to `revision`. A ledger that cannot be written is deleted. */
+/* Advances and stores the horizon. Call it before deleting changes up to `revision`. A ledger that cannot be written
+ * is deleted. */
 FALLIBLE ledger_move_horizon(struct ledger *ledger, struct backup_folder *folder, uint64_t timeline,
                              int64_t revision, struct errbuf *why);
+/* Subtracts `ms` from the grace period and from each notice. */
 void ledger_pass_time(struct ledger *ledger, int64_t ms);
 
 bool ledger_is_before_horizon(const struct ledger *ledger, uint64_t timeline, int64_t revision);

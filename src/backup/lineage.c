@@ -1,3 +1,7 @@
+/* To find a timeline's parent, find_parent() samples the oldest puts of the timeline's snapshot, and looks up their
+ * revisions in the files of each older timeline. A sample is "shared" if that timeline has the same row at the
+ * revision, and "contradicted" if it has a different one. trace_origin() repeats this from parent to parent, and
+ * uses the results stored in snapshot labels where they exist. */
 #include "backup/lineage.h"
 
 #include "backup/gzip/database.h"
@@ -33,6 +37,7 @@ static FALLIBLE with_keys(struct disk *disk, const char *path, keys_fn *fn, stru
     return err;
 }
 
+/* Stores the revision and the hash of the first SAMPLES_MAX puts. */
 static enum err take_samples(struct bolt_bucket *keys, struct samples *samples)
 {
     struct bolt_cursor cursor;
@@ -51,7 +56,8 @@ static enum err take_samples(struct bolt_bucket *keys, struct samples *samples)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static void compare(struct samples *samples, size_t index, struct slice row)
+/* Marks a sample as shared or contradicted, given the row that the searched timeline has at its revision. */
+static void compare_sample(struct samples *samples, size_t index, struct slice row)
 {
     bool is_same = hash64(0, row) == samples->puts[index].hash;
     samples->puts[index].is_shared |= is_same;
@@ -65,12 +71,13 @@ static enum err search_snapshot(struct bolt_bucket *keys, struct samples *sample
         struct slice row;
         if (bolt_get(keys, revision_encode(samples->puts[i].revision, false, name), &row) ==
             ERR_OK) {
-            compare(samples, i, row);
+            compare_sample(samples, i, row);
         }
     }
     return ERR_OK;
 }
 
+/* Compares the samples within the file's revisions with its changes. An unreadable file is skipped. */
 static void search_changes(struct backup_folder *folder, const struct backup_file *file,
                            struct samples *samples)
 {
@@ -95,7 +102,7 @@ static void search_changes(struct backup_folder *folder, const struct backup_fil
                revision_cmp(samples->puts[next].revision, record.revision) <= 0;
              next++) {
             /* A change file has every write of its revisions, and a row contains its own revision. */
-            compare(samples, next, record.row);
+            compare_sample(samples, next, record.row);
         }
     }
     if (err != ERR_OK && err != ERR_EOF) {
@@ -126,10 +133,10 @@ static size_t search_timeline(struct backup_folder *folder, struct samples *samp
 }
 
 enum evidence {
-    EVIDENCE_UNREADABLE,
-    EVIDENCE_NONE,
-    EVIDENCE_PARENT,
-    EVIDENCE_UNRELATED,
+    EVIDENCE_UNREADABLE, /* the snapshot cannot be read */
+    EVIDENCE_NONE,       /* no parent was found, but one is not ruled out */
+    EVIDENCE_PARENT,     /* an older timeline is the parent */
+    EVIDENCE_UNRELATED,  /* the snapshot descends from no older timeline */
 };
 
 /* Compares a snapshot with the timelines before its own. Only EVIDENCE_PARENT sets *parent_out. Changes the selection. */
@@ -149,22 +156,26 @@ static enum evidence find_parent(struct backup_folder *folder, uint64_t timeline
         *parent_out = info.restored_from;
         return EVIDENCE_PARENT;
     }
-    /* A snapshot that was never compacted would still have the writes that it had inherited. */
-    bool is_refuted = info.compact_revision == 0;
-    for (bool has = backup_folder_select_first(folder); has && folder->timeline < timeline;
-         has = backup_folder_select_next(folder)) {
+    /* Finding no parent disproves descent only if the snapshot was never compacted, and so would still have
+     * inherited writes, or if it has diverged from an older timeline. */
+    bool is_disproved = info.compact_revision == 0;
+    for (bool has_timeline = backup_folder_select_first(folder);
+         has_timeline && folder->timeline < timeline;
+         has_timeline = backup_folder_select_next(folder)) {
         size_t shared = search_timeline(folder, &samples);
         bool is_behind = info.revision < backup_folder_last(folder);
-        bool has_forked = samples.is_contradicted || (shared > 0 && is_behind);
-        is_refuted = is_refuted || has_forked;
-        if (shared > 0 && shared >= shared_max && (info.is_restored || !has_forked)) {
+        bool has_diverged = samples.is_contradicted || (shared > 0 && is_behind);
+        is_disproved = is_disproved || has_diverged;
+        /* The parent shares the most samples; the newer timeline wins a tie. Only a restored cluster may have
+         * diverged from its parent. */
+        if (shared > 0 && shared >= shared_max && (info.is_restored || !has_diverged)) {
             shared_max = shared;
             *parent_out = folder->timeline;
         }
     }
-    return shared_max > 0                    ? EVIDENCE_PARENT
-           : is_refuted && !info.is_restored ? EVIDENCE_UNRELATED
-                                             : EVIDENCE_NONE;
+    return shared_max > 0                      ? EVIDENCE_PARENT
+           : is_disproved && !info.is_restored ? EVIDENCE_UNRELATED
+                                               : EVIDENCE_NONE;
 }
 
 /* Returns true if a timeline before this one can restore a write. An empty store has revision 1. */
@@ -181,7 +192,7 @@ static bool has_older_data(const struct backup_folder *folder, uint64_t timeline
     return false;
 }
 
-/* Returns the first decision in the labels of a timeline. */
+/* Returns the descent and the origin from the first snapshot label of `timeline` that has them, or zeros. */
 static struct backup_notes read_decision(struct backup_folder *folder, uint64_t timeline)
 {
     for (size_t i = 0; i < folder->all_count; i++) {
@@ -197,8 +208,9 @@ static struct backup_notes read_decision(struct backup_folder *folder, uint64_t 
     return (struct backup_notes){0};
 }
 
-/* Uses the first readable snapshot of a timeline. */
-static enum evidence examine(struct backup_folder *folder, uint64_t timeline, uint64_t *parent_out)
+/* Runs find_parent() on the first readable snapshot of a timeline. */
+static enum evidence find_timeline_parent(struct backup_folder *folder, uint64_t timeline,
+                                          uint64_t *parent_out)
 {
     enum evidence evidence = EVIDENCE_UNREADABLE;
     for (size_t i = 0; i < folder->all_count && evidence == EVIDENCE_UNREADABLE; i++) {
@@ -211,7 +223,7 @@ static enum evidence examine(struct backup_folder *folder, uint64_t timeline, ui
 }
 
 /* Follows a timeline back to its origin. Changes the selection. */
-static struct backup_notes trace(struct backup_folder *folder, uint64_t timeline)
+static struct backup_notes trace_origin(struct backup_folder *folder, uint64_t timeline)
 {
     while (has_older_data(folder, timeline)) {
         const struct backup_notes notes = read_decision(folder, timeline);
@@ -219,9 +231,10 @@ static struct backup_notes trace(struct backup_folder *folder, uint64_t timeline
         if (notes.descent == DESCENT_UNRELATED && has_older_data(folder, notes.origin)) {
             return notes;
         }
-        /* The origin is examined too: an off-site copy can have older timelines, from other directories. */
+        /* Compare the files if no label names an ancestor. That includes a timeline labeled as its own origin,
+         * because an off-site copy can have older timelines from other directories. */
         if (notes.descent == DESCENT_UNKNOWN || notes.origin == timeline) {
-            enum evidence evidence = examine(folder, timeline, &parent);
+            enum evidence evidence = find_timeline_parent(folder, timeline, &parent);
             if (evidence == EVIDENCE_UNRELATED) {
                 return (struct backup_notes){.descent = DESCENT_UNRELATED, .origin = timeline};
             }
@@ -238,7 +251,7 @@ static struct backup_notes trace(struct backup_folder *folder, uint64_t timeline
 bool backup_lineage_is_broken(struct backup_folder *folder, uint64_t *origin_out)
 {
     uint64_t selected = folder->timeline;
-    const struct backup_notes notes = trace(folder, selected);
+    const struct backup_notes notes = trace_origin(folder, selected);
     backup_folder_select(folder, selected);
     *origin_out = notes.origin;
     return notes.descent == DESCENT_UNRELATED;
@@ -248,6 +261,7 @@ struct backup_notes backup_lineage_decide(struct backup_folder *folder, uint64_t
                                           const char *path)
 {
     uint64_t parent = 0;
+    /* Later snapshots of a timeline repeat the decision of the first. */
     if (backup_folder_select(folder, timeline) && backup_folder_newest_snapshot(folder) != NULL) {
         return read_decision(folder, timeline);
     }
@@ -255,6 +269,6 @@ struct backup_notes backup_lineage_decide(struct backup_folder *folder, uint64_t
         return (struct backup_notes){0};
     }
     return find_parent(folder, timeline, path, &parent) == EVIDENCE_PARENT
-               ? trace(folder, parent)
+               ? trace_origin(folder, parent)
                : (struct backup_notes){.descent = DESCENT_UNRELATED, .origin = timeline};
 }

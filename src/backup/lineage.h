@@ -9,7 +9,8 @@
  *     nothing, because an application initializes every empty cluster in the same way.
  *
  * Compaction and retention remove this evidence. So the service decides when a timeline starts, and repeats the result
- * in the label of each snapshot. A timeline without such a label is unrelated only if its files still show that.
+ * in the label (a header, see backup/snapshot.h) of each snapshot. The origin of a timeline is its oldest ancestor.
+ * A timeline without such a label is unrelated only if its files still show that.
  *
  * Threads: one at a time; blocks. */
 #ifndef BACKUP_LINEAGE_H

@@ -5,10 +5,11 @@
 #include <stdio.h>
 #include <time.h>
 
-#define SNAPSHOT_END ".db"
-#define COMPRESSED_END ".db.gz"
-#define CHANGES_END ".changes.gz"
+#define SNAPSHOT_SUFFIX ".db"
+#define COMPRESSED_SUFFIX ".db.gz"
+#define CHANGES_SUFFIX ".changes.gz"
 #define MS_PER_SEC 1000
+/* A timeline ID is (seconds since 1970) << RANDOM_BITS | random bits. */
 #define RANDOM_BITS 24
 #define RANDOM_DIGITS (RANDOM_BITS / 4)
 #define RANDOM_MASK ((UINT64_C(1) << RANDOM_BITS) - 1)
@@ -17,7 +18,8 @@
 
 /* ---- timestamps ------------------------------------------------------------------------------ */
 
-/* A timeline has the compact form, so that a name contains only one text that looks like a time. */
+/* Formats a UTC time as 2026-12-23T104100Z, or compactly as 20261223104100. Timeline IDs use the compact form, so
+ * that a file name contains only one text that looks like a time. */
 static void format_stamp(int64_t seconds, bool is_compact, char out[STAMP_CAP])
 {
     time_t time = (time_t)seconds;
@@ -35,7 +37,9 @@ static bool parse_stamp(struct slice text, bool is_compact, int64_t *seconds_out
     int *const fields[] = {&tm.tm_year, &tm.tm_mon, &tm.tm_mday,
                            &tm.tm_hour, &tm.tm_min, &tm.tm_sec};
     size_t digits = 0;
-    char again[STAMP_CAP];
+    char formatted[STAMP_CAP];
+    /* The first four digits are the year, and each further field has two. Formatting the result again checks the
+     * separators and the ranges. */
     for (size_t i = 0; i < text.len && digits < 2 + 2 * ARRAY_LEN(fields); i++) {
         if (text.data[i] >= '0' && text.data[i] <= '9') {
             int *field = fields[digits < 4 ? 0 : digits / 2 - 1];
@@ -49,8 +53,8 @@ static bool parse_stamp(struct slice text, bool is_compact, int64_t *seconds_out
     if (*seconds_out < 0 || *seconds_out > SECONDS_MAX) {
         return false;
     }
-    format_stamp(*seconds_out, is_compact, again);
-    return slice_eq_str(text, again);
+    format_stamp(*seconds_out, is_compact, formatted);
+    return slice_eq_str(text, formatted);
 }
 
 /* ---- timelines ------------------------------------------------------------------------------- */
@@ -116,12 +120,12 @@ void backup_file_name(const struct backup_file *file, struct buf *out)
     if (file->timeline != 0) {
         buf_printf(out, "_%s", backup_timeline_text(file->timeline, id));
     }
-    buf_append_str(out, !file->is_snapshot    ? CHANGES_END
-                        : file->is_compressed ? COMPRESSED_END
-                                              : SNAPSHOT_END);
+    buf_append_str(out, !file->is_snapshot    ? CHANGES_SUFFIX
+                        : file->is_compressed ? COMPRESSED_SUFFIX
+                                              : SNAPSHOT_SUFFIX);
 }
 
-static bool take_end(struct slice *text, struct slice end)
+static bool strip_suffix(struct slice *text, struct slice end)
 {
     if (text->len < end.len || !slice_starts(slice_skip(*text, text->len - end.len), end)) {
         return false;
@@ -142,10 +146,10 @@ bool backup_file_parse(const char *name, struct backup_file *out)
     struct slice first;
     struct slice stamp;
     int64_t seconds = 0;
-    *out =
-        (struct backup_file){.name = name, .is_compressed = take_end(&text, SLICE(COMPRESSED_END))};
-    out->is_snapshot = out->is_compressed || take_end(&text, SLICE(SNAPSHOT_END));
-    if (!out->is_snapshot && !take_end(&text, SLICE(CHANGES_END))) {
+    *out = (struct backup_file){.name = name,
+                                .is_compressed = strip_suffix(&text, SLICE(COMPRESSED_SUFFIX))};
+    out->is_snapshot = out->is_compressed || strip_suffix(&text, SLICE(SNAPSHOT_SUFFIX));
+    if (!out->is_snapshot && !strip_suffix(&text, SLICE(CHANGES_SUFFIX))) {
         return false;
     }
     text = slice_split(text, '_', &revisions);
@@ -158,14 +162,15 @@ bool backup_file_parse(const char *name, struct backup_file *out)
     }
     out->ms = seconds * MS_PER_SEC;
     if (out->is_snapshot) {
-        bool is_good = parse_revision(revisions, &out->last);
+        bool is_valid = parse_revision(revisions, &out->last);
         out->after = out->last;
-        return is_good;
+        return is_valid;
     }
     struct slice last = slice_split(revisions, '-', &first);
     if (!parse_revision(first, &out->after) || !parse_revision(last, &out->last)) {
         return false;
     }
+    /* The name has the first revision, and `after` is the one before it. */
     return out->after-- > 0 && out->after <= out->last;
 }
 

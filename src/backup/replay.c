@@ -1,3 +1,16 @@
+/* A replay has four steps (backup_replay_run):
+ *
+ *   1. Check that the database has no row after the snapshot's revision.
+ *   2. Read the chain, which is the list of change files from the snapshot to the target revision.
+ *   3. If the backup service has merged a file away meanwhile, list the directory again and continue.
+ *   4. If the caller needs current users and roles, fail if a later file shows that they are outdated.
+ *
+ * Besides changes, the files record three things:
+ *
+ *   timestamps  A struct changefile_point says which revision was current at a time.
+ *   lease TTLs  A TTL follows the first key of its lease. Until then, the lease has the default, BACKUP_LEASE_TTL_S.
+ *   auth        Changes of users and roles are stored only in snapshots. So a file's last record names the newest
+ *               snapshot with such a change, and the replay can detect that it has started from an older one. */
 #include "backup/replay.h"
 
 #include "backup/batch.h"
@@ -13,15 +26,15 @@ struct replay {
     struct errbuf *why;
     struct backup_folder *folder; /* options->folder, or a newer listing of it */
     struct batch batch;
-    const char *name;                 /* of the file being read */
-    struct revision last;             /* the database has every change up to this one */
-    uint64_t cluster_id;              /* of the first change file */
-    uint64_t checksum;                /* the history checksum at `last`; 0: not known */
-    struct changefile_point reported; /* the last point passed to the callback */
-    int64_t first_ms;                 /* the time of the first such point */
-    int64_t verified;                 /* checksums are verified up to this revision */
-    bool is_past;                     /* a change after the wanted revision has been read */
-    bool has_end_time;                /* the last record had a time */
+    const char *name;                      /* of the file being read */
+    struct revision last;                  /* the database has every change up to this one */
+    uint64_t cluster_id;                   /* of the first change file */
+    uint64_t checksum;                     /* the history checksum at `last`; 0: not known */
+    struct changefile_point last_reported; /* the last timestamp passed to options->point */
+    int64_t first_ms;                      /* the time of the first one passed */
+    int64_t verified_revision;             /* checksums are verified up to this revision */
+    bool is_past_target;                   /* the last change read is after the target revision */
+    bool has_end_time;                     /* the last record had a time */
     struct backup_findings *findings;
 };
 
@@ -76,7 +89,7 @@ static FALLIBLE check_database(struct replay *r)
 enum { LEASE_ID = 1, LEASE_TTL = 2 };
 #define LEASE_TTL_MAX 9000000000 /* etcd's limit */
 
-static int64_t ttl_in(struct slice row)
+static int64_t decode_ttl(struct slice row)
 {
     struct pbwire_iter it = pbwire_iter_init(row);
     struct pbwire_field field;
@@ -89,20 +102,22 @@ static int64_t ttl_in(struct slice row)
     return ttl;
 }
 
-/* The search runs backward, because a TTL is recorded shortly after the first key of its lease. */
-static void forget_guess(struct buf *guesses, int64_t id)
+/* Removes `id` from the list of leases with the default TTL. The search runs backward, because a TTL is recorded
+ * shortly after the first key of its lease. */
+static void unlist_default_ttl(struct buf *ids, int64_t id)
 {
-    for (size_t at = guesses->len; at > 0; at -= sizeof(id)) {
-        uint8_t *guess = guesses->data + at - sizeof(id);
-        if (memcmp(guess, &id, sizeof(id)) == 0) {
-            guesses->len -= sizeof(id);
-            memmove(guess, guesses->data + guesses->len, sizeof(id));
+    for (size_t offset = ids->len; offset > 0; offset -= sizeof(id)) {
+        uint8_t *entry = ids->data + offset - sizeof(id);
+        if (memcmp(entry, &id, sizeof(id)) == 0) {
+            ids->len -= sizeof(id);
+            memmove(entry, ids->data + ids->len, sizeof(id));
             return;
         }
     }
 }
 
-/* Creates or updates a lease. `ttl_s` is 0 if the TTL is unknown; an existing lease then stays unchanged. */
+/* Creates or updates a lease, and keeps findings->default_ttl_leases up to date. If `ttl_s` is 0 (unknown), a new lease
+ * gets the default TTL and an existing one stays unchanged. A replay of a key range has no leases. */
 static FALLIBLE add_lease(struct replay *r, int64_t id, int64_t ttl_s)
 {
     uint8_t key[8];
@@ -115,16 +130,16 @@ static FALLIBLE add_lease(struct replay *r, int64_t id, int64_t ttl_s)
     put_be64(key, (uint64_t)id);
     TRY(batch_bucket(&r->batch, BUCKET_LEASE, &leases));
     enum err err = bolt_get(leases, slice_of(key, sizeof(key)), &existing);
-    /* A later lease is left out: whether its record is read depends on how the files were merged. */
-    if (err == ERR_NOT_FOUND && r->is_past) {
+    /* Create no lease after the target revision: the result would depend on how the files were merged. */
+    if (err == ERR_NOT_FOUND && r->is_past_target) {
         return ERR_OK;
     }
     if (err == ERR_NOT_FOUND && ttl_s == 0) {
-        buf_append(&r->findings->guessed_leases, &id, sizeof(id));
-    } else if (err == ERR_OK && ttl_s != 0 && ttl_in(existing) == BACKUP_LEASE_TTL_S) {
-        forget_guess(&r->findings->guessed_leases, id);
+        buf_append(&r->findings->default_ttl_leases, &id, sizeof(id));
+    } else if (err == ERR_OK && ttl_s != 0 && decode_ttl(existing) == BACKUP_LEASE_TTL_S) {
+        unlist_default_ttl(&r->findings->default_ttl_leases, id);
     }
-    if (err == ERR_OK && (ttl_s == 0 || ttl_in(existing) == ttl_s)) {
+    if (err == ERR_OK && (ttl_s == 0 || decode_ttl(existing) == ttl_s)) {
         return ERR_OK;
     }
     if (err != ERR_NOT_FOUND) {
@@ -138,18 +153,21 @@ static FALLIBLE add_lease(struct replay *r, int64_t id, int64_t ttl_s)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
+/* Returns true if the row's fields are consistent with a put at `revision`. */
 static bool is_put_of(const struct kv_row *row, int64_t revision)
 {
     return row->mod_revision == revision && row->create_revision > 0 &&
            row->create_revision <= revision && row->version > 0;
 }
 
+/* Validates a change and writes its row. Skips changes after the target revision, and those that an overlapping file
+ * has already supplied. */
 static FALLIBLE on_change(struct replay *r, const struct changefile_record *record)
 {
     uint8_t name[TOMBSTONE_LEN];
     struct kv_row row;
-    r->is_past = record->revision.main > r->options->revision;
-    if (r->is_past || revision_cmp(record->revision, r->last) <= 0) {
+    r->is_past_target = record->revision.main > r->options->revision;
+    if (r->is_past_target || revision_cmp(record->revision, r->last) <= 0) {
         return ERR_OK;
     }
     /* A change file has every revision, so a jump means that changes are missing. */
@@ -166,6 +184,7 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
     }
     r->checksum = record->checksum;
     r->last = record->revision;
+    /* Skip keys outside the range, except at the target revision, which the database must contain. */
     if (record->revision.main < r->options->revision &&
         !backup_range_has(r->options->range, row.key)) {
         return ERR_OK;
@@ -187,7 +206,8 @@ static FALLIBLE on_begin(struct replay *r, const struct changefile_record *recor
     return ERR_OK;
 }
 
-static void on_point(struct replay *r, const struct changefile_point *point)
+/* Updates the findings from a timestamp, and passes it to options->point if it is new and plausible. */
+static void on_timestamp(struct replay *r, const struct changefile_point *point)
 {
     const struct backup_replay *options = r->options;
     struct backup_findings *findings = r->findings;
@@ -200,19 +220,20 @@ static void on_point(struct replay *r, const struct changefile_point *point)
     if (point->compact_revision > findings->compact_revision) {
         findings->compact_revision = point->compact_revision;
     }
-    /* Files may overlap. */
+    /* Files may overlap, so a timestamp can be read twice. */
     bool is_new = point->revision >= r->last.main &&
-                  (point->revision > r->reported.revision || point->ms > r->reported.ms);
+                  (point->revision > r->last_reported.revision || point->ms > r->last_reported.ms);
     bool is_plausible =
         point->ms > 0 && point->ms >= r->first_ms && point->ms <= options->now_ms + CLOCK_SKEW_MS;
     if (options->point != NULL && is_new && is_plausible) {
         r->first_ms = r->first_ms == 0 ? point->ms : r->first_ms;
-        r->reported = *point;
+        r->last_reported = *point;
         options->point(options->ctx, point);
     }
 }
 
-static FALLIBLE check_users(struct replay *r, struct changefile_point snapshot)
+/* `snapshot` changed users or roles. Fails if the caller needs them and the replay started from an older snapshot. */
+static FALLIBLE check_auth_snapshot(struct replay *r, struct changefile_point snapshot)
 {
     const struct backup_replay *options = r->options;
     if (!options->needs_users ||
@@ -231,12 +252,12 @@ static FALLIBLE on_record(struct replay *r, const struct changefile_record *reco
     r->has_end_time = record->point.ms != 0;
     switch (record->kind) {
     case CHANGEFILE_BEGIN:
-        on_point(r, &record->point);
+        on_timestamp(r, &record->point);
         return on_begin(r, record);
     case CHANGEFILE_CHANGE:
         return on_change(r, record);
     case CHANGEFILE_POINT:
-        on_point(r, &record->point);
+        on_timestamp(r, &record->point);
         return ERR_OK;
     case CHANGEFILE_LEASE:
         return record->lease == 0 || record->ttl_s <= 0 || record->ttl_s > LEASE_TTL_MAX
@@ -245,15 +266,16 @@ static FALLIBLE on_record(struct replay *r, const struct changefile_record *reco
     case CHANGEFILE_HASH:
         return ERR_OK;
     case CHANGEFILE_END:
-        r->verified = r->last.main;
-        on_point(r, &record->point);
-        return check_users(r, record->users);
+        r->verified_revision = r->last.main;
+        on_timestamp(r, &record->point);
+        return check_auth_snapshot(r, record->users);
     }
     UNREACHABLE();
 }
 
-static FALLIBLE show_record(const struct replay *r, const struct backup_file *file,
-                            const struct changefile_record *record)
+/* Calls options->record, if it is set. */
+static FALLIBLE report_record(const struct replay *r, const struct backup_file *file,
+                              const struct changefile_record *record)
 {
     return r->options->record == NULL ? ERR_OK : r->options->record(r->options->ctx, file, record);
 }
@@ -268,17 +290,19 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
     enum err err = ERR_OK;
     while (err == ERR_OK && (err = changefile_reader_next(reader, &record, r->why)) == ERR_OK) {
         err = on_record(r, &record);
-        err = err == ERR_OK ? show_record(r, file, &record) : err;
+        err = err == ERR_OK ? report_record(r, file, &record) : err;
     }
     changefile_reader_free(&reader);
-    /* A merged file consists of parts with their own checksums. */
-    if (err == ERR_CORRUPT && r->verified >= r->options->revision && r->options->record == NULL) {
+    /* Ignore corruption after the target revision: a merged file has a checksum per part, and the parts up to the
+     * target were verified. */
+    if (err == ERR_CORRUPT && r->verified_revision >= r->options->revision &&
+        r->options->record == NULL) {
         err = ERR_OK;
     }
     if (err == ERR_EOF) {
         bool is_short = r->last.main < file->last && r->last.main < r->options->revision;
         err = is_short ? corrupt(r, "ends before the revision in its file name")
-                       : show_record(r, file, NULL);
+                       : report_record(r, file, NULL);
     }
     r->folder->unreadable = err == ERR_CORRUPT ? file : NULL;
     return err;
@@ -286,11 +310,12 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
 
 /* ---- the chain ------------------------------------------------------------------------------- */
 
-/* Reports the time of the newest revision from the file's name, which is truncated to seconds. */
+/* Reports the timestamp in the name of a file whose last record has none. A name has only whole seconds, so the time
+ * is raised above the last reported one if necessary. */
 static void report_end_time(struct replay *r, const struct backup_file *file)
 {
-    int64_t ms = file->ms > r->reported.ms ? file->ms : r->reported.ms + 1;
-    on_point(r, &(struct changefile_point){.revision = file->last, .ms = ms});
+    int64_t ms = file->ms > r->last_reported.ms ? file->ms : r->last_reported.ms + 1;
+    on_timestamp(r, &(struct changefile_point){.revision = file->last, .ms = ms});
 }
 
 static FALLIBLE read_chain(struct replay *r, const struct backup_chain *chain)
@@ -313,9 +338,9 @@ static FALLIBLE read_chain(struct replay *r, const struct backup_chain *chain)
     return ERR_OK;
 }
 
-/* A running backup service merges small files and deletes them. If a file of the chain has disappeared, this
- * function lists the directory again and continues from the last replayed revision. */
-static FALLIBLE read_rest(struct replay *r)
+/* Lists the directory again and continues from the last replayed revision. A file of the chain can disappear,
+ * because a running backup service merges small files and deletes them. */
+static FALLIBLE relist_and_resume(struct replay *r)
 {
     struct backup_folder folder;
     struct backup_chain chain;
@@ -331,8 +356,9 @@ static FALLIBLE read_rest(struct replay *r)
     return err;
 }
 
-/* A snapshot is named only in the files that end after it was stored, and these may all follow the wanted revision. Nothing
- * else is needed from them, so an unreadable one is skipped. */
+/* Runs check_auth_snapshot() on the change files from the end of the chain to the next snapshot. A snapshot is named
+ * only in files that end after it was stored, and those may all follow the target revision. Unreadable files are
+ * skipped, because the replay needs nothing else from them. */
 static FALLIBLE check_later_files(struct replay *r)
 {
     struct backup_folder *folder = r->folder;
@@ -351,14 +377,14 @@ static FALLIBLE check_later_files(struct replay *r)
         bool is_open = changefile_reader_open(folder->disk, path, &reader, NULL) == ERR_OK;
         while (is_open && err == ERR_OK &&
                changefile_reader_next(reader, &record, NULL) == ERR_OK) {
-            err = check_users(r, record.users);
+            err = check_auth_snapshot(r, record.users);
         }
         changefile_reader_free(&reader);
     }
     return err;
 }
 
-#define TRIES 5
+#define RELIST_TRIES 5
 
 FALLIBLE backup_replay_run(const struct backup_replay *options, struct backup_findings *out,
                            struct errbuf *why)
@@ -369,11 +395,12 @@ FALLIBLE backup_replay_run(const struct backup_replay *options, struct backup_fi
     enum err err = batch_open(options->folder->disk, options->database, why, &r.batch);
     err = err == ERR_OK ? check_database(&r) : err;
     if (err == ERR_OK && snapshot != NULL) {
-        on_point(&r, &(struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms});
+        on_timestamp(&r,
+                     &(struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms});
     }
     err = err == ERR_OK ? read_chain(&r, options->chain) : err;
-    for (int i = 0; i < TRIES && err == ERR_NOT_FOUND; i++) {
-        err = read_rest(&r);
+    for (int i = 0; i < RELIST_TRIES && err == ERR_NOT_FOUND; i++) {
+        err = relist_and_resume(&r);
     }
     err = err == ERR_OK && options->needs_users ? check_later_files(&r) : err;
     return batch_close(&r.batch, err);

@@ -23,12 +23,12 @@ struct backup_range {
 };
 bool backup_range_has(const struct backup_range *range, struct slice key);
 
-/* What the change files record about the restored revision. The caller frees `guessed_leases`. */
+/* What the change files record about the restored revision. The caller frees `default_ttl_leases`. */
 struct backup_findings {
-    int64_t written_ms;        /* a time by which it had been written; 0: not known */
-    int64_t compact_revision;  /* of the cluster at that time; 0: not known */
-    struct buf guessed_leases; /* int64_t IDs of the leases that got BACKUP_LEASE_TTL_S */
-    bool lacks_users;          /* The replay has failed because of `needs_users`. */
+    int64_t written_ms;            /* a time by which it had been written; 0: not known */
+    int64_t compact_revision;      /* of the cluster at that time; 0: not known */
+    struct buf default_ttl_leases; /* int64_t IDs of the leases left with the default TTL */
+    bool lacks_users;              /* The replay has failed because of `needs_users`. */
 };
 
 struct backup_replay {
@@ -39,8 +39,8 @@ struct backup_replay {
      * replayed up to chain->after. */
     const char *database;
     const struct backup_range *range; /* NULL: all keys, with leases; see backup/extract.h */
-    /* Fail if a change file shows that a snapshot after the chain's has changed users or roles, by `revision` and by
-     * the time `users_ms` (0: any). */
+    /* Fail if users and roles would be outdated: a change file names a snapshot that changed them, is newer than the
+     * chain's, and was taken by `revision` and by the time `users_ms` (0: any). */
     bool needs_users;
     int64_t users_ms;
     /* Gets each recorded time with its revision, in order. Times after `now_ms` or before the first one come from a

@@ -174,8 +174,8 @@ static enum err replay_to(int64_t revision, const struct backup_range *range, st
     const char *snapshot = backup_folder_path(&folder, chain.snapshot);
     TRY(copy_snapshot(snapshot, replay.database, why));
     enum err err = backup_replay_run(&replay, &findings, why);
-    size_t guesses = findings.guessed_leases.len;
-    buf_fini(&findings.guessed_leases);
+    size_t guesses = findings.default_ttl_leases.len;
+    buf_fini(&findings.default_ttl_leases);
     TRY(err);
     assert_int_equal(guesses, 0);
     assert_int_equal(findings.written_ms, DAY + revision * SEC);
@@ -306,7 +306,7 @@ TEST(backup_replay, files_may_be_joined_meanwhile)
     const char *snapshot = backup_folder_path(&folder, chain.snapshot);
     assert_int_equal(copy_snapshot(snapshot, replay.database, &why), ERR_OK);
     assert_int_equal(backup_replay_run(&replay, &findings, &why), ERR_OK);
-    buf_fini(&findings.guessed_leases);
+    buf_fini(&findings.default_ttl_leases);
     assert_int_equal(count_rows(path_of("db"), "key", &first, &last), 95);
     end();
 }

@@ -4,14 +4,16 @@
 #define DAY_MS (24 * HOUR_MS)
 #define SLACK_MS INT64_C(60000) /* for downloads and retries */
 
-/* Retention has already thinned out the snapshots that are older than all_ms, so their intervals may be longer. */
+/* Returns true if the interval between two snapshots fits the schedule, and so is no clock step or outage. Where
+ * snapshots have been thinned out, it may be two days longer. */
 static bool is_plausible(const struct retention *retention, int64_t interval_ms, bool is_thinned)
 {
     int64_t max = 2 * retention->interval_ms + SLACK_MS + (is_thinned ? 2 * DAY_MS : 0);
     return interval_ms >= -max && interval_ms <= max;
 }
 
-/* Negative intervals count too, so a clock that steps forward and back again cancels out. */
+/* Walks from the newest snapshot to the oldest, and sums the plausible intervals. Negative intervals count too, so a
+ * clock that steps forward and back again cancels out. */
 void retention_find_ages(const struct retention *retention, const struct backup_file *files,
                          size_t count, struct retention_clock clock, int64_t *ages)
 {
@@ -24,18 +26,19 @@ void retention_find_ages(const struct retention *retention, const struct backup_
             continue;
         }
         int64_t interval = later_ms - files[i].ms;
-        /* A snapshot is either older than the uptime, or its timestamp comes from the present clock. */
-        int64_t at_least = clock.now_ms - files[i].ms;
-        at_least = MIN(at_least, clock.uptime_ms);
-        /* The interval around the start may be an outage. */
+        /* Lower bound of the age: a snapshot was either taken under the present clock, or is older than the uptime. */
+        int64_t age_min = clock.now_ms - files[i].ms;
+        age_min = MIN(age_min, clock.uptime_ms);
+        /* Allow a long interval among snapshots older than all_ms, or if lack of space has thinned them out. The latter
+         * applies only before the service's start, because the interval around the start may be an outage. */
         bool may_be_long = is_thinned || (clock.is_thinned && later_ms < started_ms - SLACK_MS);
         age += is_plausible(retention, interval, may_be_long) ? interval : 0;
-        age = at_least > 0 && at_least > age ? at_least : age;
+        age = age_min > 0 && age_min > age ? age_min : age;
         ages[i] = age;
         later_ms = files[i].ms;
         is_thinned = is_thinned || age >= retention->all_ms;
     }
-    /* A snapshot that was taken while the clock was behind is not older than its predecessors. */
+    /* Cap each age at that of the previous snapshot. One taken while the clock was behind would seem older. */
     int64_t limit = INT64_MAX;
     for (size_t i = 0; i < count; i++) {
         if (files[i].is_snapshot) {
@@ -48,6 +51,7 @@ void retention_find_ages(const struct retention *retention, const struct backup_
 void retention_keep_last_states(const struct backup_file *files, size_t count, bool *drops)
 {
     unsigned kept = 0;
+    /* Each iteration handles one timeline, files[begin..end), starting with the newest. */
     for (size_t end = count; end > 0 && kept <= RETENTION_ENDED_TIMELINES;) {
         const struct backup_file *snapshot = NULL;
         size_t begin = end;
@@ -64,9 +68,9 @@ void retention_keep_last_states(const struct backup_file *files, size_t count, b
     }
 }
 
-/* A change file that stays can also follow an hourly snapshot. Its revisions are then listed as restorable, so the
- * snapshots with their users and roles must stay too. */
-static void keep_reachable_users(const struct backup_file *files, size_t count, bool *drops)
+/* Keeps each snapshot that lies within a retained change file that continues an earlier retained snapshot. The
+ * revisions of that file are listed as restorable, and only snapshots have their users and roles. */
+static void keep_snapshots_for_auth(const struct backup_file *files, size_t count, bool *drops)
 {
     const struct backup_file *base = NULL;    /* the last snapshot that stays */
     const struct backup_file *changes = NULL; /* the last change file that stays */
@@ -77,12 +81,14 @@ static void keep_reachable_users(const struct backup_file *files, size_t count, 
             changes = drops[i] ? changes : file;
             continue;
         }
-        /* A restore uses the last snapshot of a revision, which the changes after that revision follow directly. */
+        /* True if the next file is another snapshot of this revision, or has the changes directly after it. */
         bool is_followed =
             next != NULL && next->timeline == file->timeline && next->after == file->last;
         if (is_followed && !next->is_snapshot && !drops[i + 1]) {
             changes = next;
         }
+        /* Keep the snapshot if `changes` leads from `base` past it. Of several snapshots of one revision, a restore
+         * uses only the last. */
         if (base != NULL && changes != NULL && base->timeline == file->timeline &&
             changes->timeline == file->timeline && changes->after <= base->last &&
             file->last < changes->last && !(is_followed && next->is_snapshot)) {
@@ -98,33 +104,35 @@ const struct backup_file *retention_choose(const struct retention *retention,
                                            bool *drops_out)
 {
     int64_t *ages = mem_array(count + 1, sizeof(ages[0]));
-    const struct backup_file *first = NULL; /* the snapshot that the oldest wanted revision needs */
+    const struct backup_file *base_snapshot = NULL; /* the newest snapshot aged all_ms or more */
     retention_find_ages(retention, files, count, clock, ages);
     for (size_t i = 0; i < count && i <= protected && retention->all_ms != 0; i++) {
         if (files[i].is_snapshot && ages[i] >= retention->all_ms) {
-            first = &files[i];
+            base_snapshot = &files[i];
         }
     }
+    /* Everything from `base_snapshot` on stays. Before it, only hourly and daily snapshots do. */
     int64_t hour = -1; /* of the previous snapshot */
     int64_t day = -1;
     for (size_t i = 0; i < count; i++) {
         const struct backup_file *file = &files[i];
         drops_out[i] = false;
-        if (first == NULL || file >= first) {
+        if (base_snapshot == NULL || file >= base_snapshot) {
             continue;
         }
         if (!file->is_snapshot) {
-            drops_out[i] = file->timeline != first->timeline || file->last <= first->last;
+            drops_out[i] =
+                file->timeline != base_snapshot->timeline || file->last <= base_snapshot->last;
             continue;
         }
-        bool is_of_hour = file->ms / HOUR_MS != hour && ages[i] <= retention->hourly_ms;
-        bool is_of_day = file->ms / DAY_MS != day && ages[i] <= retention->daily_ms;
+        bool is_kept_hourly = file->ms / HOUR_MS != hour && ages[i] <= retention->hourly_ms;
+        bool is_kept_daily = file->ms / DAY_MS != day && ages[i] <= retention->daily_ms;
         hour = file->ms / HOUR_MS;
         day = file->ms / DAY_MS;
-        drops_out[i] = !is_of_hour && !is_of_day;
+        drops_out[i] = !is_kept_hourly && !is_kept_daily;
     }
     retention_keep_last_states(files, count, drops_out);
-    keep_reachable_users(files, count, drops_out);
+    keep_snapshots_for_auth(files, count, drops_out);
     mem_free(ages);
-    return first;
+    return base_snapshot;
 }

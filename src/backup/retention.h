@@ -4,7 +4,8 @@
  * day. All timelines age together, as one sequence.
  *
  * A timeline ends when the endpoints serve another history: after a restore, perhaps of the wrong snapshot, or from
- * another cluster. No later snapshot contains its writes, so its last state does not expire with age.
+ * another cluster. No later snapshot contains its writes, so its last state (its newest snapshot and the changes after
+ * that) does not expire with age.
  *
  * A wrong clock must not expire the backup. The age of a snapshot is therefore not the clock minus its timestamp,
  * but the sum of the intervals between all later snapshots, and an interval that is far longer than the schedule

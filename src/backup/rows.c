@@ -14,10 +14,11 @@ struct scan {
     backup_row_fn *fn;
     void *ctx;
     struct errbuf *why;
-    const char *path;     /* of the file that is being read */
-    struct revision done; /* the callback has seen every row up to this one */
+    const char *path;          /* of the file that is being read */
+    struct revision delivered; /* the callback has seen every row up to this one */
 };
 
+/* Decodes row->bytes into the other fields of `row`, and passes it to the callback. */
 static FALLIBLE deliver(struct scan *scan, struct backup_row *row)
 {
     struct kv_row decoded;
@@ -30,7 +31,7 @@ static FALLIBLE deliver(struct scan *scan, struct backup_row *row)
     row->lease = decoded.lease;
     row->create_revision = decoded.create_revision;
     row->version = decoded.version;
-    scan->done = row->revision;
+    scan->delivered = row->revision;
     return scan->fn(scan->ctx, row);
 }
 
@@ -57,13 +58,13 @@ static FALLIBLE scan_database(struct scan *scan)
     return err == ERR_AGAIN ? ERR_OK : err;
 }
 
-static FALLIBLE missing(const struct scan *scan)
+static FALLIBLE missing_revision_error(const struct scan *scan)
 {
     return errf(scan->why, ERR_CORRUPT, "%s: revision %" PRId64 " is missing", scan->path,
-                scan->done.main + 1);
+                scan->delivered.main + 1);
 }
 
-/* Takes the reader. */
+/* Delivers the changes after scan->done, up to scan->last, and frees the reader. */
 static FALLIBLE scan_changes(struct scan *scan, struct changefile_reader *reader)
 {
     struct changefile_record record;
@@ -72,8 +73,9 @@ static FALLIBLE scan_changes(struct scan *scan, struct changefile_reader *reader
         struct backup_row row = {
             .revision = record.revision, .is_delete = record.is_delete, .bytes = record.row};
         if (record.kind == CHANGEFILE_CHANGE && row.revision.main <= scan->last &&
-            revision_cmp(row.revision, scan->done) > 0) {
-            err = row.revision.main > scan->done.main + 1 ? missing(scan) : deliver(scan, &row);
+            revision_cmp(row.revision, scan->delivered) > 0) {
+            err = row.revision.main > scan->delivered.main + 1 ? missing_revision_error(scan)
+                                                               : deliver(scan, &row);
         }
     }
     changefile_reader_free(&reader);
@@ -97,39 +99,41 @@ FALLIBLE backup_rows_each(const struct backup_rows *rows, int64_t last, backup_r
     if (rows->folder == NULL) {
         return ERR_OK;
     }
-    scan.done = (struct revision){.main = rows->chain->after, .sub = UINT32_MAX};
-    for (size_t i = 0; i < rows->chain->count && scan.done.main < last; i++) {
+    scan.delivered = (struct revision){.main = rows->chain->after, .sub = UINT32_MAX};
+    for (size_t i = 0; i < rows->chain->count && scan.delivered.main < last; i++) {
         struct changefile_reader *reader = NULL;
         scan.path = backup_folder_path(rows->folder, rows->chain->changes[i]);
         TRY(changefile_reader_open(rows->disk, scan.path, &reader, why));
         TRY(scan_changes(&scan, reader));
     }
-    if (rows->tail.len > 0 && scan.done.main < last) {
+    if (rows->tail.len > 0 && scan.delivered.main < last) {
         struct slice rest = rows->tail;
         scan.path = "the changes in memory";
         const struct changefile_source source = {
             .read = read_memory, .ctx = &rest, .name = scan.path};
         TRY(scan_changes(&scan, changefile_reader_new(&source)));
     }
-    return scan.done.main < last ? missing(&scan) : ERR_OK;
+    return scan.delivered.main < last ? missing_revision_error(&scan) : ERR_OK;
 }
 
 /* ---- the newest row of each key -------------------------------------------------------------- */
 
-/* A slot identifies its key by 128 bits of hash: a collision would drop a live key from a restore. */
+/* A slot of an open-addressing hash table. It identifies its key by 128 bits of hash, because a collision would drop
+ * a live key from a restore. */
 struct newest_slot {
     uint64_t hash[2];
     int64_t main;
     uint32_t sub;
     bool is_used;
     bool is_delete;
-    uint16_t
-        generation; /* This fingerprint fits into the padding. A collision only hides a contradiction. */
+    uint16_t fingerprint; /* see version_fingerprint() */
 };
 
 #define SLOTS_MIN 1024
 
-static uint16_t generation_of(int64_t create_revision, int64_t version)
+/* Folds a row's create revision and version into 16 bits, which fit into a slot's padding. The key's next version
+ * gives the next value. A collision can only hide a contradiction from check_version(). */
+static uint16_t version_fingerprint(int64_t create_revision, int64_t version)
 {
     return (uint16_t)((uint64_t)create_revision * 40503 + (uint64_t)version);
 }
@@ -152,7 +156,7 @@ static struct newest_slot slot_of(const struct backup_newest *newest, const stru
         .sub = row->revision.sub,
         .is_used = true,
         .is_delete = row->is_delete,
-        .generation = generation_of(row->create_revision, row->version),
+        .fingerprint = version_fingerprint(row->create_revision, row->version),
     };
 }
 
@@ -169,7 +173,8 @@ static void grow(struct backup_newest *newest)
     mem_free(old.slots);
 }
 
-static enum err note_newest(void *ctx, const struct backup_row *row)
+/* Records the row as the newest of its key. */
+static enum err record_newest(void *ctx, const struct backup_row *row)
 {
     struct backup_newest *newest = ctx;
     if (newest->count >= newest->cap / 4 * 3) {
@@ -189,7 +194,7 @@ FALLIBLE backup_newest_init(struct backup_newest *newest, const struct backup_ro
 {
     *newest = (struct backup_newest){.seed = rows->seed};
     grow(newest);
-    return backup_rows_each(rows, revision, note_newest, newest, why);
+    return backup_rows_each(rows, revision, record_newest, newest, why);
 }
 
 void backup_newest_fini(struct backup_newest *newest)
@@ -213,6 +218,8 @@ struct versions {
     struct errbuf *why;
 };
 
+/* Checks a row against its key's previous one: a delete needs a live key, version 1 needs none, and any other put
+ * must be the next version with the same create revision. */
 static enum err check_version(void *ctx, const struct backup_row *row)
 {
     struct versions *versions = ctx;
@@ -223,8 +230,8 @@ static enum err check_version(void *ctx, const struct backup_row *row)
     if (!row->is_delete && row->version == 1) {
         follows = !is_live;
     } else if (!row->is_delete) {
-        follows = is_live && (uint16_t)(slot->generation + 1) ==
-                                 generation_of(row->create_revision, row->version);
+        follows = is_live && (uint16_t)(slot->fingerprint + 1) ==
+                                 version_fingerprint(row->create_revision, row->version);
     }
     if (!follows && row->revision.main > versions->after) {
         return errf(versions->why, ERR_CORRUPT,
@@ -233,7 +240,7 @@ static enum err check_version(void *ctx, const struct backup_row *row)
                     "different clusters, or from before and after a restore",
                     row->revision.main);
     }
-    return note_newest(&versions->newest, row);
+    return record_newest(&versions->newest, row);
 }
 
 FALLIBLE backup_rows_check_versions(const struct backup_rows *rows, int64_t last,
@@ -263,11 +270,14 @@ static uint32_t add_row(uint32_t crc, const struct backup_row *row)
     return crc32c(crc32c(crc, name.data, name.len), row->bytes.data, row->bytes.len);
 }
 
+/* Adds a row to the three variants of the hash (struct backup_hash). A row counts if it is after the compact
+ * revision, or is its key's newest put. `own` also counts the empty row of a revision bump. */
 static enum err hash_row(void *ctx, const struct backup_row *row)
 {
     struct hashing *hashing = ctx;
     bool is_kept = row->revision.main > hashing->compact_revision ||
                    (!row->is_delete && backup_newest_is(&hashing->newest, row));
+    /* While the two variants are equal, the CRC is computed only once. */
     bool were_equal = hashing->hash.upstream == hashing->hash.own;
     if (is_kept || row->bytes.len == 0) {
         hashing->hash.own = add_row(hashing->hash.own, row);
@@ -292,7 +302,8 @@ FALLIBLE backup_rows_hash(const struct backup_rows *rows, int64_t revision,
                               .hash = {.upstream = start, .own = start, .of_compaction = start}};
     enum err err =
         backup_newest_init(&hashing.newest, rows, compact_revision > 0 ? revision : 0, why);
-    /* If no key is live, etcd hashes whatever the compaction has left. */
+    /* If no key is live, etcd hashes every row that the compaction has left, so use the newest rows at the compact
+     * revision. */
     if (err == ERR_OK && compact_revision > 0 && hashing.newest.live == 0) {
         hashing.has_no_live_key = true;
         backup_newest_fini(&hashing.newest);

@@ -47,6 +47,7 @@ struct backup_newest {
 FALLIBLE backup_newest_init(struct backup_newest *newest, const struct backup_rows *rows,
                             int64_t revision, struct errbuf *why);
 void backup_newest_fini(struct backup_newest *newest);
+/* Returns true if `row` is the newest row of its key. */
 bool backup_newest_is(const struct backup_newest *newest, const struct backup_row *row);
 
 /* Returns ERR_CORRUPT if a change up to revision `last` does not follow from the previous state of its key, by its

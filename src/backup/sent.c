@@ -2,7 +2,7 @@
 
 #define BLOCK_BYTES 4096 /* a small file takes a whole block */
 
-/* The newest timeline must be selected. */
+/* Returns true if the file has changes after `snapshot`, the newest one. The newest timeline must be selected. */
 static bool is_needed(const struct backup_folder *folder, const struct backup_file *snapshot,
                       const struct backup_file *file)
 {

@@ -1,3 +1,9 @@
+/* The label is a header that the backup service writes into unused bytes of a snapshot's first page. Its numbers are
+ * big-endian:
+ *
+ *   magic (16 bytes), timeline (8), time (8)
+ *   notes: descent (1), origin (8), gap_after (8)
+ *   ends of earlier timelines (backup/ends.h): CRC-32C (4), then slots of END_LEN bytes */
 #include "backup/snapshot.h"
 
 #include "backup/gzip/database.h"
@@ -5,22 +11,21 @@
 #include "base/digest.h"
 #include "base/mem.h"
 
-#define STEP ((size_t)1 << 20)
+#define READ_LEN ((size_t)1 << 20)
 #define SECTOR 512 /* page sizes are multiples of it, so the file size reveals a digest */
 
 /* A meta page uses its first 80 bytes, and the smallest page has 1,024. */
-#define LABEL_AT 512
+#define LABEL_OFFSET 512
 #define LABEL_MAGIC "etcd.c backup 1"
-/* The timeline and the time are followed by the notes: a byte for the descent, the origin, and the gap. */
-#define LABEL_NOTES (sizeof(LABEL_MAGIC) + 16)
-/* Then come the ends of earlier timelines: a CRC-32C of the rest, and a fixed number of slots. They have their own
- * checksum, so that a corrupt snapshot cannot make the restore of an intact timeline fail. */
-#define LABEL_ENDS (LABEL_NOTES + 17)
+/* The following offsets are relative to the label. */
+#define NOTES_OFFSET (sizeof(LABEL_MAGIC) + 16)
+/* The ends have their own checksum, so that a corrupt snapshot cannot make the restore of an intact timeline fail. */
+#define ENDS_OFFSET (NOTES_OFFSET + 17)
 #define END_LEN ((size_t)32)
 #define ENDS_LEN (RETENTION_ENDED_TIMELINES * END_LEN)
-#define LABEL_LEN (LABEL_ENDS + 4 + ENDS_LEN)
+#define LABEL_LEN (ENDS_OFFSET + 4 + ENDS_LEN)
 static_assert(ENDS_LEN == 256, "the number of slots is part of the format");
-static_assert(LABEL_AT + LABEL_LEN <= 1024, "the label must fit the smallest page");
+static_assert(LABEL_OFFSET + LABEL_LEN <= 1024, "the label must fit the smallest page");
 #define LABEL_MS_MAX ((uint64_t)INT64_MAX / 1000000)
 
 /* ---- digests --------------------------------------------------------------------------------- */
@@ -43,28 +48,30 @@ struct pass {
     uint8_t labeled_digest[SHA256_LEN]; /* of the same bytes with the label */
 };
 
-static FALLIBLE read_all(struct pass *pass, struct errbuf *why)
+/* Reads the whole snapshot, and computes its digest as it is and, if pass->label is set, as it will be with the
+ * label. */
+static FALLIBLE compute_digests(struct pass *pass, struct errbuf *why)
 {
     struct sha256 *plain = sha256_new();
     struct sha256 *labeled = sha256_new();
-    uint8_t *data = mem_alloc(STEP);
+    uint8_t *data = mem_alloc(READ_LEN);
     enum err err = ERR_OK;
-    for (size_t len = STEP; len == STEP && err == ERR_OK; pass->size += len) {
-        uint64_t at = pass->size;
-        err = backup_reader_read(&pass->source, data, STEP, &len, why);
+    for (size_t len = READ_LEN; len == READ_LEN && err == ERR_OK; pass->size += len) {
+        uint64_t offset = pass->size;
+        err = backup_reader_read(&pass->source, data, READ_LEN, &len, why);
         if (err != ERR_OK) {
             break;
         }
-        /* STEP is a multiple of SECTOR, so the last read has the whole digest. */
-        pass->has_digest = backup_snapshot_size_is_valid(at + len);
+        /* READ_LEN is a multiple of SECTOR, so the last read has the whole digest. */
+        pass->has_digest = backup_snapshot_size_is_valid(offset + len);
         if (pass->has_digest) {
             len -= SHA256_LEN;
             memcpy(pass->stored_digest, data + len, SHA256_LEN);
         }
         sha256_update(plain, data, len);
         if (pass->label != NULL) {
-            if (at == 0) {
-                memcpy(data + LABEL_AT, pass->label, LABEL_LEN);
+            if (offset == 0) {
+                memcpy(data + LABEL_OFFSET, pass->label, LABEL_LEN);
             }
             sha256_update(labeled, data, len);
         }
@@ -80,10 +87,10 @@ static FALLIBLE read_all(struct pass *pass, struct errbuf *why)
     return err;
 }
 
-static FALLIBLE read_checked(struct pass *pass, struct errbuf *why)
+static FALLIBLE verify_digest(struct pass *pass, struct errbuf *why)
 {
     const char *path = pass->source.file->path;
-    TRY(read_all(pass, why));
+    TRY(compute_digests(pass, why));
     if (!pass->has_digest) {
         return errf(why, ERR_CORRUPT, "%s: the snapshot is truncated: it has no SHA-256 digest",
                     path);
@@ -102,7 +109,7 @@ FALLIBLE backup_snapshot_check(struct disk *disk, const char *path,
     if (err == ERR_OK && progress != NULL) {
         err = file_size(pass.source.file, &pass.file_size, why);
     }
-    err = err == ERR_OK ? read_checked(&pass, why) : err;
+    err = err == ERR_OK ? verify_digest(&pass, why) : err;
     backup_reader_close(&pass.source);
     return err;
 }
@@ -117,7 +124,8 @@ static void put_ends(uint8_t *out, const struct backup_ends *ends)
         put_be64(slot, end->timeline);
         put_be64(slot + 8, (uint64_t)end->last);
         put_be64(slot + 16, (uint64_t)end->snapshot.revision);
-        /* A snapshot of timeline 0 may have no label, and then gets a guessed time in concatenated input. */
+        /* Store no time for timeline 0: its snapshots may lack a label, and backup_split() then only estimates their
+         * time. */
         put_be64(slot + 24, end->timeline == 0 ? 0 : (uint64_t)end->snapshot.ms);
     }
     put_be32(out, crc32c(0, out + 4, ENDS_LEN));
@@ -146,17 +154,17 @@ FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct
     struct pass pass = {.label = label};
     put_be64(label + sizeof(LABEL_MAGIC), file->timeline);
     put_be64(label + sizeof(LABEL_MAGIC) + 8, (uint64_t)file->ms);
-    label[LABEL_NOTES] = (uint8_t)notes.descent;
-    put_be64(label + LABEL_NOTES + 1, notes.origin);
-    put_be64(label + LABEL_NOTES + 9, (uint64_t)notes.gap_after);
-    put_ends(label + LABEL_ENDS, &notes.ends);
+    label[NOTES_OFFSET] = (uint8_t)notes.descent;
+    put_be64(label + NOTES_OFFSET + 1, notes.origin);
+    put_be64(label + NOTES_OFFSET + 9, (uint64_t)notes.gap_after);
+    put_ends(label + ENDS_OFFSET, &notes.ends);
     struct file *labeled = NULL;
     enum err err = backup_reader_open(disk, path, &pass.source, why);
-    err = err == ERR_OK ? read_checked(&pass, why) : err;
+    err = err == ERR_OK ? verify_digest(&pass, why) : err;
     backup_reader_close(&pass.source);
     TRY(err);
     TRY(disk_open(disk, path, FILE_WRITE, &labeled, why));
-    err = file_pwrite(labeled, label, LABEL_LEN, LABEL_AT, why);
+    err = file_pwrite(labeled, label, LABEL_LEN, LABEL_OFFSET, why);
     if (err == ERR_OK) {
         err = file_pwrite(labeled, pass.labeled_digest, SHA256_LEN, pass.size, why);
     }
@@ -166,11 +174,11 @@ FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct
 
 void backup_snapshot_read_label(struct slice head, struct backup_file *out)
 {
-    if (head.len < LABEL_AT + LABEL_LEN ||
-        memcmp(head.data + LABEL_AT, LABEL_MAGIC, sizeof(LABEL_MAGIC)) != 0) {
+    if (head.len < LABEL_OFFSET + LABEL_LEN ||
+        memcmp(head.data + LABEL_OFFSET, LABEL_MAGIC, sizeof(LABEL_MAGIC)) != 0) {
         return;
     }
-    const uint8_t *fields = head.data + LABEL_AT + sizeof(LABEL_MAGIC);
+    const uint8_t *fields = head.data + LABEL_OFFSET + sizeof(LABEL_MAGIC);
     uint64_t ms = get_be64(fields + 8);
     out->timeline = get_be64(fields);
     out->ms = ms <= LABEL_MS_MAX ? (int64_t)ms : 0;
@@ -178,22 +186,23 @@ void backup_snapshot_read_label(struct slice head, struct backup_file *out)
 
 struct backup_notes backup_snapshot_read_notes(struct disk *disk, const char *path)
 {
-    uint8_t head[LABEL_AT + LABEL_LEN];
-    const uint8_t *label = head + LABEL_AT;
+    uint8_t head[LABEL_OFFSET + LABEL_LEN];
+    const uint8_t *label = head + LABEL_OFFSET;
     struct backup_notes notes = {0};
     if (backup_read_head(disk, path, head, sizeof(head)) &&
         memcmp(label, LABEL_MAGIC, sizeof(LABEL_MAGIC)) == 0 &&
-        label[LABEL_NOTES] <= DESCENT_UNRELATED) {
-        notes.descent = (enum backup_descent)label[LABEL_NOTES];
-        notes.origin = get_be64(label + LABEL_NOTES + 1);
-        notes.gap_after = (int64_t)get_be64(label + LABEL_NOTES + 9);
-        notes.ends = get_ends(label + LABEL_ENDS);
+        label[NOTES_OFFSET] <= DESCENT_UNRELATED) {
+        notes.descent = (enum backup_descent)label[NOTES_OFFSET];
+        notes.origin = get_be64(label + NOTES_OFFSET + 1);
+        notes.gap_after = (int64_t)get_be64(label + NOTES_OFFSET + 9);
+        notes.ends = get_ends(label + ENDS_OFFSET);
     }
     return notes;
 }
 
 /* ---- contents -------------------------------------------------------------------------------- */
 
+/* Raises *revision to the encoded revision `text`, if that is valid and higher. */
 static void raise_to(int64_t *revision, struct slice text)
 {
     struct revision found;
@@ -203,10 +212,10 @@ static void raise_to(int64_t *revision, struct slice text)
     }
 }
 
-/* *out is empty if the bucket or the key does not exist. A NULL key stands for the last one, whose name is
- * returned. */
-static FALLIBLE get(struct bolt_tx *tx, enum backend_bucket name, const char *key,
-                    struct slice *out)
+/* Sets *out to the value of `key`, or to the bucket's last key if `key` is NULL. *out is empty if the bucket or the
+ * key does not exist. */
+static FALLIBLE get_or_last_key(struct bolt_tx *tx, enum backend_bucket name, const char *key,
+                                struct slice *out)
 {
     struct bolt_bucket *bucket = NULL;
     struct bolt_cursor cursor;
@@ -230,22 +239,23 @@ static FALLIBLE read_info(struct bolt_tx *tx, struct backup_snapshot_info *out)
     struct slice value;
     *out = (struct backup_snapshot_info){.size = bolt_tx_size(tx)};
     TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys));
-    TRY(get(tx, BUCKET_META, "finishedCompactRev", &value));
+    TRY(get_or_last_key(tx, BUCKET_META, "finishedCompactRev", &value));
     raise_to(&out->compact_revision, value);
-    TRY(get(tx, BUCKET_META, "scheduledCompactRev", &value));
+    TRY(get_or_last_key(tx, BUCKET_META, "scheduledCompactRev", &value));
     raise_to(&out->compact_revision, value);
     out->revision = MAX(out->compact_revision, 1);
-    TRY(get(tx, BUCKET_KEY, NULL, &value));
+    TRY(get_or_last_key(tx, BUCKET_KEY, NULL, &value));
     raise_to(&out->revision, value);
-    TRY(get(tx, BUCKET_META, "consistent_index", &value));
+    TRY(get_or_last_key(tx, BUCKET_META, "consistent_index", &value));
     out->index = value.len >= 8 ? get_be64(value.data) : 0;
-    TRY(get(tx, BUCKET_META, BACKUP_RESTORED_KEY, &value));
+    TRY(get_or_last_key(tx, BUCKET_META, BACKUP_RESTORED_KEY, &value));
     out->restored_from = value.len == 8 ? get_be64(value.data) : 0;
-    /* Each revision takes a Raft entry, unless a restore has begun a new log. */
+    /* An index below the revision also proves a restore: each revision takes a Raft entry, and a restore begins a
+     * new log. */
     out->is_restored = value.len == 8 || (out->index != 0 && out->index < (uint64_t)out->revision);
-    TRY(get(tx, BUCKET_AUTH, "authRevision", &value));
+    TRY(get_or_last_key(tx, BUCKET_AUTH, "authRevision", &value));
     out->auth.revision = value.len == 8 ? get_be64(value.data) : 0;
-    TRY(get(tx, BUCKET_AUTH, "authEnabled", &value));
+    TRY(get_or_last_key(tx, BUCKET_AUTH, "authEnabled", &value));
     out->auth.is_enabled = value.len == 1 && value.data[0] == 1;
     return ERR_OK;
 }

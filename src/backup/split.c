@@ -1,3 +1,5 @@
+/* Each file of the input is first copied to N.part, where N is its position. When the input has ended, all recorded
+ * timestamps are known, and name_files() renames the files. */
 #include "backup/split.h"
 
 #include "backup/folder.h"
@@ -19,17 +21,17 @@ struct split {
     struct disk *disk;
     const char *dir;
     struct errbuf *why;
-    struct buf in; /* input not yet written to a file */
-    bool is_ended;
+    struct buf in;     /* input not yet written to a file */
+    bool is_ended;     /* the source has no more input */
     struct file *file; /* the file being written */
     uint64_t written;
-    char part[32]; /* its temporary name */
-    struct backup_file *files;
+    char part[32];             /* its temporary name */
+    struct backup_file *files; /* the finished ones, in input order */
     size_t count;
     size_t cap;
-    struct backup_file *points; /* known times of revisions, in no order */
-    size_t point_count;
-    size_t point_cap;
+    struct backup_file *timestamps; /* timestamps; only timeline, last and ms are set */
+    size_t timestamp_count;
+    size_t timestamp_cap;
 };
 
 static FALLIBLE corrupt(const struct split *s, const char *how)
@@ -88,12 +90,13 @@ static void end_file(struct split *s, const struct backup_file *file)
     *ARRAY_PUSH(s->files, s->count, s->cap) = *file;
 }
 
-static void add_point(struct split *s, uint64_t timeline, struct changefile_point point)
+/* Remembers when a revision was current, for files that have no time of their own. */
+static void add_timestamp(struct split *s, uint64_t timeline, struct changefile_point point)
 {
     if (point.ms <= 0) {
         return;
     }
-    *ARRAY_PUSH(s->points, s->point_count, s->point_cap) =
+    *ARRAY_PUSH(s->timestamps, s->timestamp_count, s->timestamp_cap) =
         (struct backup_file){.timeline = timeline, .last = point.revision, .ms = point.ms};
 }
 
@@ -120,13 +123,13 @@ static FALLIBLE peek_compressed(struct split *s, struct buf *head)
 {
     struct gzip_reader *reader = gzip_reader_new();
     enum err err = ERR_OK;
-    bool is_end = false;
+    bool is_member_end = false;
     size_t used = 0;
-    while (head->len < PEEK_LEN && (head->len == 0 || !is_end) && used < PEEK_INPUT_MAX) {
+    while (head->len < PEEK_LEN && (head->len == 0 || !is_member_end) && used < PEEK_INPUT_MAX) {
         err = fill(s, used + 1);
         struct slice rest = slice_skip(buf_slice(&s->in), used);
         if (err != ERR_OK || rest.len == 0 ||
-            gzip_reader_add(reader, &rest, head, &is_end) != ERR_OK) {
+            gzip_reader_add(reader, &rest, head, &is_member_end) != ERR_OK) {
             break;
         }
         used = s->in.len - rest.len;
@@ -140,16 +143,16 @@ static FALLIBLE copy_members(struct split *s, uint64_t len, struct gzip_reader *
                              struct buf *content)
 {
     uint64_t done = 0;
-    bool is_end = false;
-    while (done < len || !is_end) {
+    bool is_member_end = false;
+    while (done < len || !is_member_end) {
         TRY(fill(s, 1));
         struct slice rest = buf_slice(&s->in);
         if (rest.len == 0) {
             return corrupt(s, "a snapshot is truncated");
         }
-        while (rest.len > 0 && (done < len || !is_end)) {
+        while (rest.len > 0 && (done < len || !is_member_end)) {
             buf_reset(content);
-            if (gzip_reader_add(reader, &rest, content, &is_end) != ERR_OK ||
+            if (gzip_reader_add(reader, &rest, content, &is_member_end) != ERR_OK ||
                 content->len > len - done) {
                 return corrupt(s, "a compressed snapshot is corrupt or truncated");
             }
@@ -171,7 +174,8 @@ static FALLIBLE copy_compressed(struct split *s, uint64_t len)
     return err;
 }
 
-static FALLIBLE take_snapshot(struct split *s, struct slice head, bool is_compressed)
+/* Copies the snapshot at the start of the input to a file. `head` has its first bytes, uncompressed. */
+static FALLIBLE extract_snapshot(struct split *s, struct slice head, bool is_compressed)
 {
     uint64_t len = 0;
     struct buf path = {0};
@@ -219,6 +223,7 @@ static FALLIBLE push_back(struct split *s, struct slice rest)
     return file_truncate(s->file, s->written, s->why);
 }
 
+/* Reads one change file up to its End record, and sets its timeline, revisions and time in `out`. */
 static FALLIBLE read_changes(struct split *s, struct changefile_reader *reader,
                              struct backup_file *out)
 {
@@ -232,14 +237,14 @@ static FALLIBLE read_changes(struct split *s, struct changefile_reader *reader,
             out->after = record.point.revision;
             out->timeline = record.origin.timeline;
         }
-        add_point(s, out->timeline, record.point);
+        add_timestamp(s, out->timeline, record.point);
     } while (record.kind != CHANGEFILE_END);
     out->last = record.point.revision;
     out->ms = record.point.ms;
     return push_back(s, changefile_reader_rest(reader));
 }
 
-static FALLIBLE take_changes(struct split *s)
+static FALLIBLE extract_changes(struct split *s)
 {
     struct backup_file file = {0};
     struct changefile_source source = {.read = read_through, .ctx = s, .name = s->source->name};
@@ -267,20 +272,22 @@ static int compare(const void *left, const void *right)
     return THREE_WAY(a->ms, b->ms);
 }
 
-static int64_t time_of(const struct split *s, const struct backup_file *file, int64_t now_ms)
+/* Returns the first recorded time of the file's revision or a later one in its timeline, or else `now_ms`. The
+ * timestamps must be sorted. */
+static int64_t estimate_time(const struct split *s, const struct backup_file *file, int64_t now_ms)
 {
     size_t low = 0;
-    size_t high = s->point_count;
+    size_t high = s->timestamp_count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (compare(&s->points[middle], file) < 0) {
+        if (compare(&s->timestamps[middle], file) < 0) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    bool is_known = low < s->point_count && s->points[low].timeline == file->timeline;
-    return is_known ? s->points[low].ms : now_ms;
+    bool is_known = low < s->timestamp_count && s->timestamps[low].timeline == file->timeline;
+    return is_known ? s->timestamps[low].ms : now_ms;
 }
 
 static FALLIBLE name_files(struct split *s, int64_t now_ms)
@@ -288,13 +295,13 @@ static FALLIBLE name_files(struct split *s, int64_t now_ms)
     struct buf from = {0};
     struct buf to = {0};
     enum err err = ERR_OK;
-    if (s->point_count > 0) {
-        qsort(s->points, s->point_count, sizeof(s->points[0]), compare);
+    if (s->timestamp_count > 0) {
+        qsort(s->timestamps, s->timestamp_count, sizeof(s->timestamps[0]), compare);
     }
     for (size_t i = 0; i < s->count && err == ERR_OK; i++) {
         struct backup_file *file = &s->files[i];
         struct backup_file parsed;
-        file->ms = file->ms > 0 ? file->ms : time_of(s, file, now_ms);
+        file->ms = file->ms > 0 ? file->ms : estimate_time(s, file, now_ms);
         buf_reset(&to);
         buf_printf(&to, "%s/", s->dir);
         backup_file_name(file, &to);
@@ -309,33 +316,34 @@ static FALLIBLE name_files(struct split *s, int64_t now_ms)
     return err;
 }
 
-static FALLIBLE take_next(struct split *s)
+/* Detects the kind of the next file in the input, and copies it. */
+static FALLIBLE extract_next(struct split *s)
 {
     struct buf head = {0};
     uint64_t len = 0;
     if (s->in.data[0] != GZIP_FIRST_BYTE) {
         TRY(fill(s, BOLT_HEAD_LEN));
-        return take_snapshot(s, buf_slice(&s->in), false);
+        return extract_snapshot(s, buf_slice(&s->in), false);
     }
     enum err err = peek_compressed(s, &head);
     if (err == ERR_OK) {
         /* A database begins with the page number 0, and a change file with the length of a record. */
         bool is_snapshot =
             head.len > 0 && head.data[0] == 0 && bolt_copy_len(buf_slice(&head), &len);
-        err = is_snapshot ? take_snapshot(s, buf_slice(&head), true) : take_changes(s);
+        err = is_snapshot ? extract_snapshot(s, buf_slice(&head), true) : extract_changes(s);
     }
     buf_fini(&head);
     return err;
 }
 
-static FALLIBLE take_all(struct split *s)
+static FALLIBLE extract_all(struct split *s)
 {
     for (;;) {
         TRY(fill(s, 1));
         if (s->in.len == 0) {
             return ERR_OK;
         }
-        TRY(take_next(s));
+        TRY(extract_next(s));
     }
 }
 
@@ -343,11 +351,11 @@ FALLIBLE backup_split(const struct changefile_source *source, struct disk *disk,
                       int64_t now_ms, struct errbuf *why)
 {
     struct split s = {.source = source, .disk = disk, .dir = dir, .why = why};
-    enum err err = take_all(&s);
+    enum err err = extract_all(&s);
     err = err == ERR_OK ? name_files(&s, now_ms) : err;
     file_close(&s.file);
     buf_fini(&s.in);
     mem_free(s.files);
-    mem_free(s.points);
+    mem_free(s.timestamps);
     return err;
 }

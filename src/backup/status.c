@@ -23,7 +23,7 @@ void backup_status_fini(struct backup_status *status)
     uploads_fini(&status->uploads);
 }
 
-/* An item of the set is written as the name that a file with its revisions would have. */
+/* Writes each uploaded snapshot or revision range as the name that such a file would have. */
 static void write_uploads(const struct backup_status *status, struct buf *out)
 {
     buf_printf(out, ",\"uploads\":{\"command_checksum\":%" PRIu64 ",\"deleted\":%s,\"files\":[",
@@ -93,7 +93,7 @@ static bool read_point(const struct json *json, const char *name, struct changef
     return true;
 }
 
-static bool read_id(struct slice text, uint64_t *out)
+static bool parse_hex_id(struct slice text, uint64_t *out)
 {
     *out = 0;
     for (size_t i = 0; i < text.len; i++) {
@@ -106,6 +106,7 @@ static bool read_id(struct slice text, uint64_t *out)
     return text.len > 0 && text.len <= HEX_DIGITS;
 }
 
+/* Reads the service's current error messages. */
 static void read_troubles(const struct json *list, struct backup_status *out)
 {
     if (list == NULL || list->kind != JSON_ARRAY) {
@@ -170,7 +171,8 @@ FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena 
     err = json_parse(arena, buf_slice(&text), &json, why);
     buf_fini(&text);
     if (err != ERR_OK ||
-        !read_id(json_string_or(json_get(json, "cluster_id"), SLICE_EMPTY), &status.cluster_id) ||
+        !parse_hex_id(json_string_or(json_get(json, "cluster_id"), SLICE_EMPTY),
+                      &status.cluster_id) ||
         !backup_timeline_parse(json_string_or(json_get(json, "timeline"), SLICE("0")),
                                &status.timeline) ||
         !read_point(json, "covered", &status.covered) ||
@@ -194,9 +196,10 @@ FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena 
     return ERR_OK;
 }
 
-/* Returns the revision up to which the change files lead without a gap. */
-static int64_t follow_files(struct backup_folder *folder, int64_t revision,
-                            const struct uploads *uploads)
+/* Returns the last revision that can be reached from `revision` without a gap, through non-empty change files and
+ * uploaded ranges. */
+static int64_t last_reachable_revision(struct backup_folder *folder, int64_t revision,
+                                       const struct uploads *uploads)
 {
     for (;;) {
         struct backup_chain chain;
@@ -237,7 +240,7 @@ FALLIBLE backup_check_newest(struct backup_folder *folder, int64_t revision,
         return errf(why, ERR_CORRUPT, "%s: the snapshot is truncated",
                     backup_folder_path(folder, newest));
     }
-    int64_t reached = follow_files(folder, newest->last, uploads);
+    int64_t reached = last_reachable_revision(folder, newest->last, uploads);
     if (reached < last) {
         return errf(why, ERR_NOT_FOUND,
                     "%s: a change file is missing: revisions %" PRId64 " to %" PRId64

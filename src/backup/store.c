@@ -2,8 +2,8 @@
 
 #include "backup/status.h"
 
-/* Backups often go to an SMB share, which cannot sync a directory, or to a drop directory, which
- * cannot be opened. The file itself is synced, and nothing more can be done for its name. */
+/* Syncs the directory that contains `path`, and ignores a refusal: an SMB share cannot sync a directory, and a
+ * write-only directory cannot be opened. */
 static FALLIBLE sync_folder_of(struct disk *disk, const char *path, struct errbuf *why)
 {
     const char *slash = strrchr(path, '/');
@@ -59,7 +59,7 @@ struct cleaning {
     enum err err;
 };
 
-/* The directory may also hold unfinished files of other programs. */
+/* Returns true for the .part files that the service writes. Other programs may have some in the directory too. */
 static bool is_our_part(const char *name)
 {
     struct backup_file file;

@@ -9,19 +9,21 @@
 #define DAY_MS INT64_C(86400000)
 /* Today and the seven days before it, so a point from before an incident lasts for a week. */
 #define SAFE_DAYS 8
-/* A clock jump ends a day early. So a day that is not followed by the next date does not count, up to this many times. */
-#define ODD_DAYS 4
-/* The changes between two snapshots can only be deleted together, and a restore replays them. So they should take at most
- * this fraction of the space, and this multiple of the snapshot's size. */
-#define CHAIN_FRACTION 8
-#define CHAIN_SNAPSHOTS 4
+/* A clock jump ends a day early. So up to this many days that are not followed by the next date are protected in
+ * addition to SAFE_DAYS. */
+#define CLOCK_JUMP_DAYS 4
+/* Deleting a redundant snapshot joins two chains of change files. A chain can only be deleted as a whole, and a
+ * restore replays it. So it should take at most 1/CHAIN_TARGET_DIVISOR of the target size, and at most
+ * CHAIN_SNAPSHOT_MULTIPLE times the snapshot's size. */
+#define CHAIN_TARGET_DIVISOR 8
+#define CHAIN_SNAPSHOT_MULTIPLE 4
 
 static bool is_first_of_day(const struct backup_file *snapshot, const struct backup_file *previous)
 {
     return previous == NULL || previous->ms / DAY_MS != snapshot->ms / DAY_MS;
 }
 
-/* ---- proofs ---------------------------------------------------------------------------------- */
+/* ---- verification ---------------------------------------------------------------------------- */
 
 static enum err hash_item(void *ctx, const struct bolt_item *item)
 {
@@ -30,7 +32,8 @@ static enum err hash_item(void *ctx, const struct bolt_item *item)
     return ERR_OK;
 }
 
-/* The auth revision is not enough: after a restore, the same one may stand for other users. */
+/* Hashes the auth buckets. Comparing auth revisions is not enough: after a restore, the same one may stand for other
+ * users. */
 static FALLIBLE hash_auth(struct disk *disk, const char *path, uint64_t *out, struct errbuf *why)
 {
     static const enum backend_bucket buckets[] = {BUCKET_AUTH, BUCKET_AUTH_ROLES,
@@ -54,10 +57,10 @@ static FALLIBLE check_snapshot(struct backup_folder *folder, const struct backup
     return err;
 }
 
-/* A restore falls back to an older snapshot, so the last fallback of a timeline is deleted only if its newest one is
- * intact. */
-static FALLIBLE check_survivor(struct backup_folder *folder, const struct backup_file *file,
-                               struct errbuf *why)
+/* Verifies the timeline's newest snapshot if it is the only one after `file`. Deleting `file` then removes the last
+ * fallback of a restore. */
+static FALLIBLE verify_last_snapshot(struct backup_folder *folder, const struct backup_file *file,
+                                     struct errbuf *why)
 {
     size_t later = 0;
     backup_folder_select(folder, file->timeline);
@@ -68,9 +71,9 @@ static FALLIBLE check_survivor(struct backup_folder *folder, const struct backup
     return later == 1 ? check_snapshot(folder, backup_folder_newest_snapshot(folder), why) : ERR_OK;
 }
 
-/* The last hourly point of a day is deleted only if the daily one is intact. */
-static FALLIBLE check_daily(struct backup_folder *folder, const struct backup_file *hourly,
-                            struct errbuf *why)
+/* Verifies the daily point if `hourly`, which is about to be deleted, is the only other snapshot of its day. */
+static FALLIBLE verify_daily_point(struct backup_folder *folder, const struct backup_file *hourly,
+                                   struct errbuf *why)
 {
     const struct backup_file *daily = NULL;
     size_t count = 0;
@@ -83,15 +86,17 @@ static FALLIBLE check_daily(struct backup_folder *folder, const struct backup_fi
     return count == 2 ? check_snapshot(folder, daily, why) : ERR_OK;
 }
 
+/* A snapshot that may be redundant. */
 struct candidate {
     const struct backup_file *snapshot; /* NULL: there is none */
     const struct backup_file *base;     /* the snapshot before it */
     uint64_t chain_bytes;               /* of the changes that would depend on `base` */
 };
 
-/* Verifies that the candidate is redundant. Returns ERR_INVALID if it holds more than the other files, or the error
- * of an unreadable file. */
-static FALLIBLE prove(struct backup_folder *folder, struct candidate candidate, struct errbuf *why)
+/* Verifies that the candidate is redundant. Returns ERR_INVALID if only it has its users and roles or records a gap,
+ * or else the error of an unreadable file. */
+static FALLIBLE verify_redundant(struct backup_folder *folder, struct candidate candidate,
+                                 struct errbuf *why)
 {
     const char *path = backup_folder_path(folder, candidate.snapshot);
     const char *base_path = backup_folder_path(folder, candidate.base);
@@ -119,12 +124,14 @@ static FALLIBLE prove(struct backup_folder *folder, struct candidate candidate, 
 
 /* ---- choosing -------------------------------------------------------------------------------- */
 
+/* Returns true if the candidate may be deleted once it is verified. The limit on the chain's size is waived if the
+ * run may delete nothing but redundant snapshots. */
 static bool is_eligible(const struct thinning *thinning, struct candidate candidate)
 {
     const struct backup_file *snapshot = candidate.snapshot;
-    bool is_short = candidate.chain_bytes <= thinning->target / CHAIN_FRACTION &&
-                    candidate.chain_bytes / CHAIN_SNAPSHOTS <= snapshot->size;
-    /* The changes of timeline 0 may belong to another history than its snapshots. */
+    bool is_short = candidate.chain_bytes <= thinning->target / CHAIN_TARGET_DIVISOR &&
+                    candidate.chain_bytes / CHAIN_SNAPSHOT_MULTIPLE <= snapshot->size;
+    /* Timeline 0 is excluded, because its changes may belong to another history than its snapshots. */
     return snapshot->timeline != 0 && (is_short || !thinning->may_lose_points) &&
            !is_first_of_day(snapshot, candidate.base) &&
            !backup_file_is_same(snapshot, &thinning->uploading) &&
@@ -136,12 +143,12 @@ static bool is_eligible(const struct thinning *thinning, struct candidate candid
 static void search_timeline(const struct thinning *thinning, const struct backup_folder *folder,
                             struct candidate *best)
 {
-    struct candidate open = {
-        0}; /* It is complete at the next snapshot, so the newest one never qualifies. */
+    /* A candidate's chain ends at the next snapshot, so it is judged there. The newest snapshot never qualifies. */
+    struct candidate pending = {0};
     const struct backup_file *previous = NULL;
-    uint64_t bytes = 0;  /* of the changes after `previous` */
-    int64_t reached = 0; /* from there, without a gap */
-    int64_t farthest = 0;
+    uint64_t bytes = 0;   /* of the changes after `previous` */
+    int64_t reached = 0;  /* the revision that they reach without a gap */
+    int64_t farthest = 0; /* the highest revision of any file so far */
     for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
          file++) {
         farthest = MAX(file->last, farthest);
@@ -150,13 +157,13 @@ static void search_timeline(const struct thinning *thinning, const struct backup
             reached = file->after <= reached && file->last > reached ? file->last : reached;
             continue;
         }
-        open.chain_bytes += bytes;
-        if (open.snapshot != NULL && open.chain_bytes < best->chain_bytes &&
-            is_eligible(thinning, open)) {
-            *best = open;
+        pending.chain_bytes += bytes;
+        if (pending.snapshot != NULL && pending.chain_bytes < best->chain_bytes &&
+            is_eligible(thinning, pending)) {
+            *best = pending;
         }
         bool is_reached = previous != NULL && reached >= file->last;
-        open = (struct candidate){
+        pending = (struct candidate){
             .snapshot = is_reached ? file : NULL, .base = previous, .chain_bytes = bytes};
         previous = file;
         reached = farthest; /* A change file that begins before a snapshot can end after it. */
@@ -168,8 +175,8 @@ static struct candidate find_redundant(const struct thinning *thinning,
                                        struct backup_folder *folder)
 {
     struct candidate best = {.chain_bytes = UINT64_MAX};
-    for (bool has = backup_folder_select_first(folder); has;
-         has = backup_folder_select_next(folder)) {
+    for (bool has_timeline = backup_folder_select_first(folder); has_timeline;
+         has_timeline = backup_folder_select_next(folder)) {
         search_timeline(thinning, folder, &best);
     }
     return best;
@@ -185,7 +192,7 @@ static bool has_day(const int64_t *days, size_t count, int64_t day)
     return false;
 }
 
-/* Returns the loss of each file in folder->all. The caller frees the array. */
+/* Returns what the deletion of each file in folder->all would cost. The caller frees the array. */
 static enum thinning_loss *rate_files(const struct backup_folder *folder)
 {
     const struct backup_file *files = folder->all;
@@ -201,20 +208,23 @@ static enum thinning_loss *rate_files(const struct backup_folder *folder)
             newest = &files[i];
         }
     }
-    int64_t days[SAFE_DAYS + ODD_DAYS];
-    size_t odd_count = 0;
+    /* From the newest file back, forbid the deletion of the daily points of the newest days, of last states, and of
+     * the files of a current timeline that has no snapshot yet. */
+    int64_t days[SAFE_DAYS + CLOCK_JUMP_DAYS];
+    size_t jump_count = 0;
     size_t day_count = 0;
     for (size_t i = count; i-- > 0;) {
-        bool is_safe = losses[i] == LOSS_DAILY && day_count < SAFE_DAYS + odd_count;
-        /* A clock that jumps back and forth makes a daily point each time. Those must not displace the real days. */
-        if (is_safe && !has_day(days, day_count, files[i].ms / DAY_MS)) {
-            odd_count += odd_count < ODD_DAYS && day_count > 0 &&
-                         days[day_count - 1] != files[i].ms / DAY_MS + 1;
+        bool is_protected = losses[i] == LOSS_DAILY && day_count < SAFE_DAYS + jump_count;
+        /* Count each date once. A clock that jumps back and forth makes a daily point each time, and those must not
+         * displace the real days. */
+        if (is_protected && !has_day(days, day_count, files[i].ms / DAY_MS)) {
+            jump_count += jump_count < CLOCK_JUMP_DAYS && day_count > 0 &&
+                          days[day_count - 1] != files[i].ms / DAY_MS + 1;
             days[day_count++] = files[i].ms / DAY_MS;
         }
         bool awaits_snapshot = files[i].timeline == files[count - 1].timeline &&
                                (newest == NULL || newest->timeline != files[i].timeline);
-        losses[i] = is_safe || awaits_snapshot || !may_delete[i] ? LOSS_FORBIDDEN : losses[i];
+        losses[i] = is_protected || awaits_snapshot || !may_delete[i] ? LOSS_FORBIDDEN : losses[i];
     }
     mem_free(may_delete);
     return losses;
@@ -236,8 +246,8 @@ const struct backup_file *thinning_next(const struct backup_folder *folder,
     return cheapest;
 }
 
-/* Each point has its own notice. With one for all, an incident would delete every point immediately if the alert had
- * already been firing for a single one. */
+/* Each daily point gets its own notice period. With a shared one, an incident would delete them all immediately if
+ * the alert had already been firing for a single one. */
 uint64_t thinning_announce(struct ledger *ledger, const struct backup_folder *folder,
                            uint64_t limit)
 {
@@ -282,7 +292,7 @@ static FALLIBLE delete_file(struct backup_folder *folder, const struct backup_fi
 static FALLIBLE delete_redundant(struct thinning *thinning, struct backup_folder *folder,
                                  struct candidate candidate, struct errbuf *why)
 {
-    enum err err = prove(folder, candidate, why);
+    enum err err = verify_redundant(folder, candidate, why);
     if (err != ERR_OK) {
         /* An unreadable file is reported once, and the next run continues with another snapshot. */
         uploads_add(&thinning->essential, candidate.snapshot);
@@ -298,6 +308,7 @@ static bool is_unsent(const struct thinning *thinning, const struct backup_file 
     return thinning->uploads != NULL && !uploads_has(thinning->uploads, file);
 }
 
+/* Returns true if this run may delete `file`, which costs a restore point. A daily point needs an expired notice. */
 static bool may_lose(const struct thinning *thinning, const struct backup_file *file,
                      enum thinning_loss loss)
 {
@@ -321,18 +332,19 @@ static int64_t end_of_chain(const struct backup_folder *folder, const struct bac
     return INT64_MAX;
 }
 
-/* Deletes a restore point. Without its first change file, the rest of a chain restores nothing, and is deleted too. */
-static FALLIBLE delete_point(struct thinning *thinning, struct backup_folder *folder,
-                             const struct backup_file *file, enum thinning_loss loss,
-                             struct errbuf *why)
+/* Deletes a snapshot, or a change file and the rest of its chain, which restores nothing without it. If `file` was
+ * uploaded, the deletion stops at the first file that was not. */
+static FALLIBLE delete_restore_point(struct thinning *thinning, struct backup_folder *folder,
+                                     const struct backup_file *file, enum thinning_loss loss,
+                                     struct errbuf *why)
 {
     struct thinning_counts *counts = &thinning->counts;
     uint64_t timeline = file->timeline;
     int64_t end = file->is_snapshot ? -1 : end_of_chain(folder, file);
-    bool takes_unsent = is_unsent(thinning, file);
+    bool may_delete_unsent = is_unsent(thinning, file);
     ASSERT(loss != LOSS_FORBIDDEN);
-    TRY(check_survivor(folder, file, why));
-    TRY(loss == LOSS_HOURLY ? check_daily(folder, file, why) : ERR_OK);
+    TRY(verify_last_snapshot(folder, file, why));
+    TRY(loss == LOSS_HOURLY ? verify_daily_point(folder, file, why) : ERR_OK);
     if (!file->is_snapshot) {
         TRY(ledger_move_horizon(&thinning->ledger, folder, timeline, end, why));
     }
@@ -345,7 +357,7 @@ static FALLIBLE delete_point(struct thinning *thinning, struct backup_folder *fo
         counts->unsent += was_unsent;
         file = thinning_next(folder, &loss);
     } while (may_lose(thinning, file, loss) && !file->is_snapshot && file->timeline == timeline &&
-             file->last <= end && (takes_unsent || !is_unsent(thinning, file)));
+             file->last <= end && (may_delete_unsent || !is_unsent(thinning, file)));
     return ERR_OK;
 }
 
@@ -374,7 +386,8 @@ FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, s
         }
         enum thinning_loss loss;
         const struct backup_file *file = thinning_next(folder, &loss);
-        /* An unsent file is the only copy, so an uploaded file is deleted first. */
+        /* If the cheapest file is not uploaded yet, and so is the only copy, delete an uploaded hourly point
+         * instead. */
         const struct backup_file *uploaded = file != NULL && is_unsent(thinning, file)
                                                  ? find_uploaded_hourly(thinning, folder)
                                                  : NULL;
@@ -385,7 +398,7 @@ FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, s
         if (!may_lose(thinning, file, loss)) {
             break;
         }
-        TRY(delete_point(thinning, folder, file, loss, why));
+        TRY(delete_restore_point(thinning, folder, file, loss, why));
     }
     return ERR_OK;
 }

@@ -1,12 +1,17 @@
-/* Thinning: deletes files before they expire, to free space for new ones.
+/* Thinning deletes backup files before they expire, to free space for new ones. It first makes restore points
+ * sparser, and only slowly shortens the history. The order of deletion is:
  *
- * Lack of space first makes restore points sparser, and only slowly shortens the history. The order of deletion is:
- * redundant snapshots, change files, hourly points. A daily point, the first snapshot of a day, is deleted only when
- * its notice period in the ledger has run out. The daily points of the newest eight days stay, and so does the last
- * state of a timeline, as in backup/retention.h.
+ *   1. Redundant snapshots, which the previous snapshot and the change files in between can reproduce.
+ *   2. Change files.
+ *   3. Hourly points: all snapshots but the first of a day.
+ *   4. Daily points: the first snapshot of a day. Each is first announced in the ledger (backup/ledger.h), and is
+ *      deleted only when that notice period has run out.
  *
- * A snapshot is redundant if the one before it has the same users and roles, and that one and the change files in
- * between have just been read without an error. A daily point is never redundant, because it must outlive those
+ * The daily points of the newest eight days always stay. So does the last state of a timeline: its newest snapshot
+ * and the changes after it, as in backup/retention.h.
+ *
+ * A snapshot counts as redundant only if the previous one has the same users and roles, and that one and the change
+ * files have just been read without an error. A daily point is never redundant, because it must outlive those
  * changes.
  *
  * Threads: one at a time; blocks. */
@@ -25,7 +30,7 @@ struct thinning {
     bool awaits_uploads;  /* The run ends at a restore point that is not uploaded yet. */
     struct backup_file uploading; /* the file being uploaded; never redundant */
     /* The caller keeps these two between runs, and frees them. */
-    struct uploads essential; /* the snapshots whose proof has failed */
+    struct uploads essential; /* the set of snapshots that verify_redundant() has rejected */
     struct ledger ledger;
     const struct uploads *uploads; /* NULL: nothing is uploaded */
     /* Each run adds to these numbers of deleted files. */

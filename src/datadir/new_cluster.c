@@ -17,28 +17,30 @@
 #include "storage/snap.h"
 #include "storage/wal/wal.h"
 
-/* An ID that the log has added. The log does not record which changes were rejected when they were applied, so there
- * may be many more than a cluster can have. The removal of one that never was a member is rejected in turn. */
+/* An ID that the log has added as a member. The log does not record which changes were rejected when they were
+ * applied, so there may be many more than a cluster can have. That is harmless: the removal of such an ID is
+ * rejected too. */
 struct candidate {
     raft_id id;
     bool is_voter;
 };
 
-struct forced {
+/* The state of one call of new_cluster_force(). */
+struct force_state {
     const struct new_cluster_options *options;
     struct wal *wal;
     struct wal_contents contents;
     raft_id self;
     struct candidate *members; /* as of the last entry */
     size_t member_count;
-    bool is_removed; /* this member was removed from its cluster */
-    struct raft_entry *entries;
+    bool is_removed;            /* this member was removed from its cluster */
+    struct raft_entry *entries; /* the ConfChange entries to append */
     size_t count;
     struct wal_write write;
     bool is_written;
 };
 
-static struct candidate *find_member(const struct forced *forced, raft_id id)
+static struct candidate *find_member(const struct force_state *forced, raft_id id)
 {
     for (size_t i = 0; i < forced->member_count; i++) {
         if (forced->members[i].id == id) {
@@ -48,7 +50,7 @@ static struct candidate *find_member(const struct forced *forced, raft_id id)
     return NULL;
 }
 
-static void note_addition(struct forced *forced, raft_id id, bool is_voter)
+static void track_addition(struct force_state *forced, raft_id id, bool is_voter)
 {
     struct candidate *member = find_member(forced, id);
     if (member == NULL) {
@@ -60,8 +62,8 @@ static void note_addition(struct forced *forced, raft_id id, bool is_voter)
     member->is_voter |= is_voter;
 }
 
-/* Raft refuses to remove the last voter. */
-static void note_removal(struct forced *forced, raft_id id)
+/* Removes a member from the list, unless no other voter would remain, which Raft refuses too. */
+static void track_removal(struct force_state *forced, raft_id id)
 {
     struct candidate *member = find_member(forced, id);
     bool has_other_voter = false;
@@ -74,21 +76,21 @@ static void note_removal(struct forced *forced, raft_id id)
     }
 }
 
-static void note_all(struct forced *forced, const struct raft_id_set *ids, bool are_voters)
+static void track_all(struct force_state *forced, const struct raft_id_set *ids, bool are_voters)
 {
     for (size_t i = 0; i < ids->count; i++) {
-        note_addition(forced, ids->ids[i], are_voters);
+        track_addition(forced, ids->ids[i], are_voters);
     }
 }
 
-static void note_change(struct forced *forced, const struct raft_conf_change *change)
+static void track_change(struct force_state *forced, const struct raft_conf_change *change)
 {
     for (size_t i = 0; i < change->change_count; i++) {
         const struct raft_conf_change_single *single = &change->changes[i];
         if (single->type == RAFT_CONF_REMOVE_NODE) {
-            note_removal(forced, single->node_id);
+            track_removal(forced, single->node_id);
         } else if (single->type != RAFT_CONF_UPDATE_NODE && single->node_id != 0) {
-            note_addition(forced, single->node_id, single->type == RAFT_CONF_ADD_NODE);
+            track_addition(forced, single->node_id, single->type == RAFT_CONF_ADD_NODE);
         }
     }
 }
@@ -107,7 +109,7 @@ static bool is_removed_in(const struct snap *snap, raft_id id)
     return is_removed;
 }
 
-/* A removed ID can never be a member again, so the data needs another one. */
+/* Returns the error for a removed member. Its ID can never be a member again, so the data needs a new one. */
 static FALLIBLE refuse_removed(const struct config *config, struct errbuf *why)
 {
     bool has_wal_dir = config->wal_dir[0] != '\0';
@@ -121,13 +123,14 @@ static FALLIBLE refuse_removed(const struct config *config, struct errbuf *why)
 }
 
 /* Finds the members as they are once the whole log is applied. */
-static FALLIBLE find_members(struct forced *forced, const struct snap *snap, struct errbuf *why)
+static FALLIBLE find_members(struct force_state *forced, const struct snap *snap,
+                             struct errbuf *why)
 {
     const struct raft_conf_state *state = &snap->conf_state;
-    note_all(forced, &state->voters, true);
-    note_all(forced, &state->voters_outgoing, false);
-    note_all(forced, &state->learners, false);
-    note_all(forced, &state->learners_next, false);
+    track_all(forced, &state->voters, true);
+    track_all(forced, &state->voters_outgoing, false);
+    track_all(forced, &state->learners, false);
+    track_all(forced, &state->learners_next, false);
     for (size_t i = 0; i < forced->contents.entry_count; i++) {
         const struct raft_entry *entry = &forced->contents.entries[i];
         struct raft_conf_change change;
@@ -141,12 +144,13 @@ static FALLIBLE find_members(struct forced *forced, const struct snap *snap, str
                         "member from a snapshot",
                         (unsigned long long)entry->index);
         }
-        note_change(forced, &change);
+        track_change(forced, &change);
     }
     return ERR_OK;
 }
 
-static void add_entry(struct forced *forced, raft_index last, enum raft_conf_change_type type,
+/* Adds a ConfChange entry to forced->entries. `last` is the index at which the WAL ends. */
+static void add_entry(struct force_state *forced, raft_index last, enum raft_conf_change_type type,
                       raft_id id, struct slice context)
 {
     struct buf bytes = {0};
@@ -167,9 +171,9 @@ static void add_entry(struct forced *forced, raft_index last, enum raft_conf_cha
     buf_fini(&bytes);
 }
 
-/* An entry about this member, with these peer URLs. */
-static void add_own_entry(struct forced *forced, raft_index last, enum raft_conf_change_type type,
-                          const struct url_list *peer_urls)
+/* Adds a ConfChange entry for this member, with the given peer URLs (NULL: none). */
+static void add_own_entry(struct force_state *forced, raft_index last,
+                          enum raft_conf_change_type type, const struct url_list *peer_urls)
 {
     struct member self = {.id = forced->self, .name = mem_strdup(forced->options->config->name)};
     struct buf context = {0};
@@ -182,7 +186,7 @@ static void add_own_entry(struct forced *forced, raft_index last, enum raft_conf
     member_fini(&self);
 }
 
-static void promote_self(struct forced *forced, raft_index last)
+static void promote_self(struct force_state *forced, raft_index last)
 {
     struct buf context = {0};
     member_encode_promotion(forced->self, &context);
@@ -190,10 +194,11 @@ static void promote_self(struct forced *forced, raft_index last)
     buf_fini(&context);
 }
 
-/* Builds the entries. This member's comes first, so that Raft always has a voter. It needs one if it is a learner, or
- * if `etcdctl backup` gave it a new ID. The peer URLs of a new ID are set last, because a former member may have the
- * same URLs until it is removed, and a change with a URL in use is rejected. */
-static void make_entries(struct forced *forced, raft_index last)
+/* Builds the entries, in this order:
+ *   1. Make this member a voter, so that Raft always has one: promote it, or add the new ID from `etcdctl backup`.
+ *   2. Remove every other member.
+ *   3. Set the peer URLs of a new ID. Before step 2, a former member could have them, and the change would fail. */
+static void make_entries(struct force_state *forced, raft_index last)
 {
     const struct candidate *self = find_member(forced, forced->self);
     bool is_listed = self != NULL;
@@ -216,10 +221,10 @@ static void make_entries(struct forced *forced, raft_index last)
 
 static void on_written(struct wal_write *write)
 {
-    CONTAINER_OF(write, struct forced, write)->is_written = true;
+    CONTAINER_OF(write, struct force_state, write)->is_written = true;
 }
 
-static void write_entries(struct forced *forced, raft_index last)
+static void write_entries(struct force_state *forced, raft_index last)
 {
     struct raft_hard_state state = forced->contents.hard_state;
     state.commit = last + forced->count;
@@ -237,7 +242,8 @@ static void write_entries(struct forced *forced, raft_index last)
     }
 }
 
-/* A torn write can leave entries without the hard state of their term. As in raft_new(), that term counts. */
+/* Raises the hard state's term to that of the last entry, as raft_new() does. A torn write can leave entries without
+ * the hard state of their term. */
 static void adopt_last_term(struct wal_contents *contents)
 {
     raft_term term =
@@ -248,7 +254,7 @@ static void adopt_last_term(struct wal_contents *contents)
     }
 }
 
-static FALLIBLE force(struct forced *forced, const struct snap *snap, struct errbuf *why)
+static FALLIBLE force(struct force_state *forced, const struct snap *snap, struct errbuf *why)
 {
     struct raftpb_metadata metadata;
     const struct wal_contents *contents = &forced->contents;
@@ -263,7 +269,8 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
     }
     adopt_last_term(&forced->contents);
     make_entries(forced, last);
-    /* A power failure may have cut an earlier attempt off between its entries and their commit index. */
+    /* Write if there are new entries, or if the commit index lags: a power failure may have interrupted an earlier
+     * attempt between its entries and their commit index. */
     if (contents->has_hard_state ? contents->hard_state.commit < last + forced->count
                                  : forced->count > 0) {
         write_entries(forced, last);
@@ -278,7 +285,7 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
 FALLIBLE new_cluster_force(const struct new_cluster_options *options, const struct snap *snap,
                            struct errbuf *why)
 {
-    struct forced *forced = NEW(struct forced);
+    struct force_state *forced = NEW(struct force_state);
     struct wal_config config = {
         .env = options->env,
         .dir = config_wal_dir(options->config),

@@ -1,4 +1,8 @@
-/* A restore of N members, by any tool, leaves:
+/* find_contradiction() runs five checks: a restored database with an older WAL, a restored WAL with another database,
+ * the WAL of another cluster, that of another member, and different terms for one entry.
+ *
+ * Only etcd.c stores a digest of the data with the consistent index, so a known digest shows that it wrote the
+ * database last. A restore of N members, by any tool, leaves:
  *
  *   the WAL        N membership changes of term 1, a vote in that term, and a snapshot record at N
  *   a .snap file   term 1, index N, the new members
@@ -16,10 +20,10 @@
 struct member_rows {
     const struct pairing *pairing;
     size_t count;
-    bool has_published; /* A member has client URLs, so the cluster has had a leader. */
-    bool has_member_of_wal;
+    bool has_published;     /* A member has client URLs, so the cluster has had a leader. */
+    bool has_member_of_wal; /* the WAL names one of them */
     bool
-        is_owner_elsewhere; /* The WAL's member has neither the configured name nor such a peer URL. */
+        is_wal_member_foreign; /* The WAL's member has neither the configured name nor such a peer URL. */
     member_id configured; /* the member that has both; 0: none */
 };
 
@@ -36,7 +40,7 @@ static bool has_configured_url(const struct config *config, const struct member 
     return false;
 }
 
-static bool note_member_id(void *ctx, struct slice key, struct slice)
+static bool match_member_id(void *ctx, struct slice key, struct slice)
 {
     struct member_rows *rows = ctx;
     member_id id = 0;
@@ -45,7 +49,7 @@ static bool note_member_id(void *ctx, struct slice key, struct slice)
     return true;
 }
 
-static bool note_current_member(void *ctx, struct slice key, struct slice value)
+static bool inspect_member(void *ctx, struct slice key, struct slice value)
 {
     struct member_rows *rows = ctx;
     const struct config *config = rows->pairing->config;
@@ -56,12 +60,12 @@ static bool note_current_member(void *ctx, struct slice key, struct slice value)
         bool has_url = has_configured_url(config, &member);
         rows->count++;
         rows->has_published |= member.client_urls.count > 0;
-        rows->is_owner_elsewhere |=
+        rows->is_wal_member_foreign |=
             member.id == rows->pairing->wal->member_id && !has_name && !has_url;
         rows->configured = has_name && has_url ? member.id : rows->configured;
         member_fini(&member);
     }
-    return note_member_id(ctx, key, value);
+    return match_member_id(ctx, key, value);
 }
 
 /* ---- restores -------------------------------------------------------------------------------- */
@@ -73,6 +77,7 @@ static bool is_newly_restored(const struct pairing *pairing, const struct member
     raft_index index = backend_consistent_index(backend);
     bool has_keys = backend_has_revisions(backend);
     struct slice version;
+    /* No leader so far. Keys or a cluster version can then only come from a restore, not from a bootstrap. */
     if (backend_term(backend) == INITIAL_TERM && rows->count > 0 && !rows->has_published) {
         return has_keys || backend_get(backend, BUCKET_CLUSTER, SLICE("clusterVersion"), &version);
     }
@@ -89,7 +94,8 @@ static bool is_newly_restored(const struct pairing *pairing, const struct member
     return has_file;
 }
 
-/* Returns the last term of a restored WAL in member/wal that --wal-dir bypasses; 0: there is none. */
+/* If --wal-dir points elsewhere, but member/wal holds a WAL from a restore, returns that WAL's last term; otherwise
+ * 0. */
 static raft_term bypassed_restore_term(const struct pairing *pairing)
 {
     const struct config *config = pairing->config;
@@ -104,6 +110,7 @@ static raft_term bypassed_restore_term(const struct pairing *pairing)
     return term;
 }
 
+/* Fails if the database comes from a restore, and the WAL does not come from the same one. */
 static FALLIBLE check_restored_database(const struct pairing *pairing,
                                         const struct member_rows *rows, struct errbuf *why)
 {
@@ -120,7 +127,8 @@ static FALLIBLE check_restored_database(const struct pairing *pairing,
     /* The WAL of `etcdutl backup`, or of a member that joined, begins with the restore's snapshot. */
     bool begins_with_restore =
         wal->restored_at > 0 || (!wal->has_first_entry && wal->initial_snapshot > 0);
-    /* A snapshot is recorded only after the database has reached it. */
+    /* The WAL must begin with a restore, have no leader's entry at the database's index, and record no later
+     * snapshot: a snapshot is recorded only after the database has reached it. */
     if (!begins_with_restore || wal_summary_term(wal, index) > INITIAL_TERM ||
         pairing->newest_snapshot > index) {
         return errf(why, ERR_CORRUPT,
@@ -136,6 +144,8 @@ static FALLIBLE check_restored_database(const struct pairing *pairing,
     return ERR_OK;
 }
 
+/* Fails if the WAL comes from a restore, and the database is behind that, or is ahead of a WAL that no leader has
+ * used. */
 static FALLIBLE check_restored_wal(const struct pairing *pairing, struct errbuf *why)
 {
     const struct wal_summary *wal = pairing->wal;
@@ -152,7 +162,8 @@ static FALLIBLE check_restored_wal(const struct pairing *pairing, struct errbuf 
 
 /* ---- other clusters, members and histories --------------------------------------------------- */
 
-/* Any common member suffices: a member that is catching up is not in its own database yet. */
+/* Fails if the WAL and the database have no member in common. Any one suffices, because a member that is catching up
+ * is not in its own database yet. */
 static FALLIBLE check_cluster(const struct pairing *pairing, const struct member_rows *rows,
                               struct errbuf *why)
 {
@@ -169,7 +180,8 @@ static FALLIBLE check_cluster(const struct pairing *pairing, const struct member
             has_common_member |= wal_summary_names(wal, snap->conf_state.voters.ids[i]);
         }
     }
-    /* `etcdutl backup` gives the WAL a new member ID, and drops its membership changes. */
+    /* Also pass if the WAL names no member up to that index, so that there is nothing to compare. `etcdutl backup`
+     * gives the WAL a new member ID, and drops its membership changes. */
     if (has_common_member || wal->first_named_at == 0 || wal->first_named_at > index) {
         return ERR_OK;
     }
@@ -177,8 +189,9 @@ static FALLIBLE check_cluster(const struct pairing *pairing, const struct member
                 wal->member_id);
 }
 
-/* The members of a cluster have equal databases, so only the flags show whose WAL is expected. A whole data
- * directory may move to another member's host, as for --force-new-cluster. */
+/* Fails if --wal-dir holds another member's WAL: --name and the peer URL match one member, and the WAL's member has
+ * neither. Only the flags can show this, because all members have equal databases. Without --wal-dir there is no
+ * check, because a whole data directory may move to another member's host, as for --force-new-cluster. */
 static FALLIBLE check_owner(const struct pairing *pairing, const struct member_rows *rows,
                             struct errbuf *why)
 {
@@ -186,7 +199,7 @@ static FALLIBLE check_owner(const struct pairing *pairing, const struct member_r
     bool are_rows_current =
         backend_consistent_index(pairing->backend) >= pairing->wal->last_named_at;
     if (config->wal_dir[0] == 0 || config->force_new_cluster || !are_rows_current ||
-        !rows->is_owner_elsewhere || rows->configured == 0) {
+        !rows->is_wal_member_foreign || rows->configured == 0) {
         return ERR_OK;
     }
     return errf(why, ERR_CORRUPT,
@@ -195,8 +208,9 @@ static FALLIBLE check_owner(const struct pairing *pairing, const struct member_r
                 pairing->wal->member_id, rows->configured);
 }
 
-/* Only a term that etcd.c stored with its digest is exact: etcd 3.4 and some tools move the index without it. A
- * received snapshot or database overrules the entries that it covers. */
+/* Fails if the entry at the consistent index has different terms in the database and the WAL. The check needs a term
+ * that etcd.c stored, because etcd 3.4 and some tools move the index without it. It skips entries that a snapshot or
+ * a database from another member has superseded. */
 static FALLIBLE check_term(const struct pairing *pairing, struct errbuf *why)
 {
     raft_index index = backend_consistent_index(pairing->backend);
@@ -215,10 +229,9 @@ static FALLIBLE check_term(const struct pairing *pairing, struct errbuf *why)
 static FALLIBLE find_contradiction(const struct pairing *pairing, struct errbuf *why)
 {
     struct member_rows rows = {.pairing = pairing};
-    backend_scan(pairing->backend, BUCKET_MEMBERS, SLICE_EMPTY, SLICE_EMPTY, note_current_member,
-                 &rows);
-    backend_scan(pairing->backend, BUCKET_MEMBERS_REMOVED, SLICE_EMPTY, SLICE_EMPTY, note_member_id,
-                 &rows);
+    backend_scan(pairing->backend, BUCKET_MEMBERS, SLICE_EMPTY, SLICE_EMPTY, inspect_member, &rows);
+    backend_scan(pairing->backend, BUCKET_MEMBERS_REMOVED, SLICE_EMPTY, SLICE_EMPTY,
+                 match_member_id, &rows);
     TRY(check_restored_database(pairing, &rows, why));
     TRY(check_restored_wal(pairing, why));
     TRY(check_cluster(pairing, &rows, why));

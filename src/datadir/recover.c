@@ -1,4 +1,5 @@
-/* Raft snapshots without a v2 store, which upstream 3.7 does not need, and 3.8 neither saves nor sends.
+/* A Raft snapshot (.snap file) normally contains the serialized v2 store, called its document here, which has the
+ * membership. Upstream 3.7 does not need that store, and 3.8 neither saves nor sends it, so this file rebuilds it.
  *
  * The database has everything that the store would hold except the keys of the v2 API. Its
  * membership is that of its consistent index, so the rebuilt snapshot moves forward to that index.
@@ -17,7 +18,8 @@ FALLIBLE recover_wal_connects(struct disk *disk, const char *dir, struct wal_pos
     ASSERT(from.index < to.index);
     struct wal_contents contents = {0};
     raft_index count = to.index - from.index;
-    /* A snapshot from the leader leaves a gap. The later wal_open() reports real corruption. */
+    /* ERR_CORRUPT only means "not connected" here, because a snapshot from the leader leaves a gap in the WAL. The
+     * later wal_open() reports real corruption. */
     enum err err = wal_read(disk, dir, from, &contents, why);
     *out = err == ERR_OK && contents.entry_count >= count &&
            contents.entries[count - 1].term == to.term;
@@ -41,6 +43,7 @@ static FALLIBLE read_member(struct member_set *members, const struct bolt_item *
     return err;
 }
 
+/* Records an ID as removed, by adding a placeholder member and removing it. */
 static FALLIBLE read_removed_member(struct member_set *members, const struct bolt_item *row,
                                     struct errbuf *why)
 {
@@ -64,7 +67,7 @@ static FALLIBLE read_version(struct member_set *members, const struct bolt_item 
     return ERR_OK;
 }
 
-/* A missing bucket has no rows. */
+/* Calls `read` for each row. A missing bucket has no rows. */
 static FALLIBLE read_bucket(struct bolt_tx *tx, enum backend_bucket which, row_reader *read,
                             struct member_set *members, struct errbuf *why)
 {
@@ -109,6 +112,7 @@ FALLIBLE recover_document(struct bolt *database, struct buf *out, struct errbuf 
     return err;
 }
 
+/* Returns true if a ConfChange entry in `contents` is about this member. */
 static bool is_named_by_change(const struct wal_contents *contents, member_id id)
 {
     for (size_t i = 0; i < contents->entry_count; i++) {
@@ -124,8 +128,8 @@ static bool is_named_by_change(const struct wal_contents *contents, member_id id
     return false;
 }
 
-/* A database that etcd 3.4 restored can still list the members of the old cluster, which would
- * change the quorum. So the WAL must account for every member, and the database for every voter. */
+/* Checks that the database knows every voter of the WAL's snapshot record, and that the WAL names every member of
+ * the database. One that etcd 3.4 restored can still list the old cluster's members, which would change the quorum. */
 static FALLIBLE compare_with_wal(struct disk *disk, const char *dir, const struct snap *snap,
                                  const struct member_set *members, struct errbuf *why)
 {

@@ -12,6 +12,7 @@
 
 /* ---- comparing ------------------------------------------------------------------------------- */
 
+/* The bucket `key` of one database. */
 struct row_set {
     struct bolt_bucket *rows;
     int64_t compacted; /* Rows up to this revision may have been removed. */
@@ -28,9 +29,9 @@ static FALLIBLE row_set_open(struct bolt_tx *tx, struct row_set *out)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* Returns true if `set` has this row of the other database, or may have compacted it. Counts it in *common if the set
- * has its revision. */
-static bool row_set_admits(const struct row_set *set, const struct bolt_item *row, size_t *common)
+/* Returns true if `row`, from the other database, does not contradict `set`: the set has an equal row, or may have
+ * compacted it. Increments *common if the set has a row of that revision. */
+static bool check_row(const struct row_set *set, const struct bolt_item *row, size_t *common)
 {
     struct slice value;
     enum err err = bolt_get(set->rows, row->key, &value);
@@ -41,6 +42,7 @@ static bool row_set_admits(const struct row_set *set, const struct bolt_item *ro
     return err == ERR_OK && slice_eq(value, row->value);
 }
 
+/* Looks up our newest row in the received database, and then up to ROWS_COMPARED of its earlier rows in ours. */
 enum database_relation replaced_database_compare(struct bolt_tx *own, struct bolt_tx *received)
 {
     struct row_set ours = {0};
@@ -57,7 +59,7 @@ enum database_relation replaced_database_compare(struct bolt_tx *own, struct bol
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? DATABASE_CONTINUED : DATABASE_DIVERGED;
     }
-    if (!row_set_admits(&theirs, &newest, &common)) {
+    if (!check_row(&theirs, &newest, &common)) {
         return DATABASE_DIVERGED;
     }
     bolt_cursor_init(&cursor, theirs.rows);
@@ -68,7 +70,7 @@ enum database_relation replaced_database_compare(struct bolt_tx *own, struct bol
         err = bolt_cursor_last(&cursor, &row);
     }
     for (size_t i = 0; i < ROWS_COMPARED && err == ERR_OK; i++) {
-        if (!row_set_admits(&ours, &row, &common)) {
+        if (!check_row(&ours, &row, &common)) {
             return DATABASE_DIVERGED;
         }
         err = bolt_cursor_prev(&cursor, &row);
@@ -86,10 +88,11 @@ struct copies {
     const char *dir;
     uint64_t live_inode;
     size_t count;
-    char *live_link; /* A crash before the replacement has left this name of the live database. */
+    char *live_link; /* a hard link to the live database, left by a crash before the replacement */
 };
 
-static void add_copy(const char *name, void *ctx)
+/* Counts a db.replaced-* file, unless it is a hard link to the live database. */
+static void count_copy(const char *name, void *ctx)
 {
     struct copies *copies = ctx;
     struct file_info info;
@@ -107,14 +110,15 @@ static void add_copy(const char *name, void *ctx)
     }
 }
 
-/* On success, *live_link_out is NULL or a name that already keeps the live database. The caller frees it. */
-static FALLIBLE find_room(struct disk *disk, const struct config *config, char **live_link_out,
-                          struct errbuf *why)
+/* Fails if the limit of copies is reached. Otherwise sets *live_link_out to an existing hard link to the live
+ * database, which the caller frees, or to NULL. */
+static FALLIBLE check_copy_limit(struct disk *disk, const struct config *config,
+                                 char **live_link_out, struct errbuf *why)
 {
     struct file_info live;
     TRY(disk_stat(disk, config_backend_path(config), &live, why));
     struct copies copies = {.disk = disk, .dir = config_snap_dir(config), .live_inode = live.inode};
-    enum err err = disk_list(disk, copies.dir, add_copy, &copies, why);
+    enum err err = disk_list(disk, copies.dir, count_copy, &copies, why);
     if (err == ERR_OK && copies.count >= REPLACED_DATABASES_MAX) {
         err = errf(why, ERR_EXISTS,
                    "%s already holds %zu replaced databases (" NAME_PREFIX
@@ -133,7 +137,7 @@ FALLIBLE replaced_database_check_room(struct disk *disk, const struct config *co
                                       struct errbuf *why)
 {
     char *live_link = NULL;
-    TRY(find_room(disk, config, &live_link, why));
+    TRY(check_copy_limit(disk, config, &live_link, why));
     mem_free(live_link);
     return ERR_OK;
 }
@@ -153,7 +157,7 @@ FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, 
 {
     char *path = NULL;
     enum err err = ERR_OK;
-    TRY(find_room(disk, config, &path, why));
+    TRY(check_copy_limit(disk, config, &path, why));
     if (path == NULL) {
         path = unused_path(disk, config, unix_time);
         err = disk_link(disk, config_backend_path(config), path, why);

@@ -37,10 +37,10 @@ FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, 
                                 char **path_out, struct errbuf *why);
 
 bool unconfirmed_database_exists(struct disk *disk, const struct config *config);
-/* Writes the state of `tx`, durably. The errors are those above, and leave no file. */
+/* Writes the state of `tx` to db.unconfirmed, durably. The errors are those above, and leave no file. */
 FALLIBLE unconfirmed_database_write(struct disk *disk, const struct config *config,
                                     struct bolt_tx *tx, struct errbuf *why);
-/* Renames it to a replaced database, durably. The caller frees *path_out. */
+/* Renames db.unconfirmed to a replaced database, durably. The caller frees *path_out. */
 FALLIBLE unconfirmed_database_keep(struct disk *disk, const struct config *config,
                                    int64_t unix_time, char **path_out, struct errbuf *why);
 FALLIBLE unconfirmed_database_delete(struct disk *disk, const struct config *config,

@@ -41,17 +41,17 @@ static FALLIBLE identify_wal(const struct config *config, struct disk *disk,
 }
 
 FALLIBLE rollback_mark(const struct config *config, struct disk *disk,
-                       const struct rollback_mark *mark, bool binds, struct errbuf *why)
+                       const struct rollback_mark *mark, bool binds_to_wal, struct errbuf *why)
 {
     struct wal_identity wal = {0};
     struct buf text = {0};
     ASSERT(mark->file == SIDE_FILE_DIVERGED || mark->file == SIDE_FILE_ROLLED_BACK);
-    TRY(binds ? identify_wal(config, disk, &wal, why) : ERR_OK);
+    TRY(binds_to_wal ? identify_wal(config, disk, &wal, why) : ERR_OK);
     buf_append_str(&text, mark->evidence);
-    if (binds && mark->lost_index != 0) {
+    if (binds_to_wal && mark->lost_index != 0) {
         buf_printf(&text, "\t" ENTRY_FORMAT, mark->lost_index, ~mark->lost_index);
     }
-    if (binds) {
+    if (binds_to_wal) {
         buf_printf(&text, "\n" BINDING_FORMAT, wal.crc, ~wal.crc);
     }
     enum err err =
@@ -60,8 +60,9 @@ FALLIBLE rollback_mark(const struct config *config, struct disk *disk,
     return err;
 }
 
-/* Parses "WORD NUMBER COMPLEMENT". The complement keeps a corrupt line from lifting the mark. */
-static bool parse_number(struct slice line, uint64_t all_bits, uint64_t *out)
+/* Parses "WORD NUMBER COMPLEMENT" in hexadecimal. The complement exposes a corrupt number, which could otherwise
+ * make the mark seem outdated. */
+static bool parse_checked_number(struct slice line, uint64_t all_bits, uint64_t *out)
 {
     struct slice word;
     uint64_t complement = 0;
@@ -79,9 +80,10 @@ static bool is_marked(const struct config *config, struct disk *disk, enum side_
     return exists;
 }
 
-/* Returns true if the mark exists and still applies. It does if the mark or the WAL cannot be read. */
-static bool holds(const struct config *config, struct disk *disk, enum side_file mark,
-                  struct errbuf *evidence, raft_index *lost_index_out)
+/* Returns true if the mark exists and still applies, and reads its evidence and lost index. An unreadable mark
+ * counts as unbound. If the WAL cannot be read, the mark applies. */
+static bool mark_applies(const struct config *config, struct disk *disk, enum side_file mark,
+                         struct errbuf *evidence, raft_index *lost_index_out)
 {
     struct wal_identity wal;
     struct buf text = {0};
@@ -98,8 +100,8 @@ static bool holds(const struct config *config, struct disk *disk, enum side_file
         struct slice binding = slice_split(slice_str(buf_cstr(&text)), '\n', &line);
         struct slice entry = slice_split(line, '\t', &line);
         errf(evidence, ERR_OK, "%.*s", (int)line.len, (const char *)line.data);
-        is_bound = parse_number(binding, UINT32_MAX, &crc);
-        *lost_index_out = is_bound && parse_number(entry, UINT64_MAX, &index) ? index : 0;
+        is_bound = parse_checked_number(binding, UINT32_MAX, &crc);
+        *lost_index_out = is_bound && parse_checked_number(entry, UINT64_MAX, &index) ? index : 0;
     }
     buf_fini(&text);
     return identify_wal(config, disk, &wal, &why) != ERR_OK ||
@@ -134,7 +136,7 @@ FALLIBLE rollback_check(const struct config *config, struct disk *disk, raft_ind
     struct errbuf evidence;
     for (size_t i = 0; i < ARRAY_LEN(marks); i++) {
         raft_index lost_index = 0;
-        if (!holds(config, disk, marks[i], &evidence, &lost_index)) {
+        if (!mark_applies(config, disk, marks[i], &evidence, &lost_index)) {
             continue;
         }
         if (marks[i] == SIDE_FILE_DIVERGED || lost_index == 0 || lost_index_out == NULL) {

@@ -1,3 +1,6 @@
+/* Contents move from `pending` to `writing` when a job starts; one job runs at a time. After a failure they move
+ * back and are retried, unless newer contents are pending. state_file_store_now() writes on the loop's thread, so it
+ * takes the lock and tells a job in flight to skip its older contents. */
 #include "datadir/state_file.h"
 
 #include "base/digest.h"
@@ -6,6 +9,7 @@
 
 #define HEAD_BYTES 16
 #define BINDING_BYTES 32
+/* The two bytes of ones above the segment number. They tell a binding from the end of the contents. */
 #define BINDING_TAG ((uint64_t)0xffff << 48)
 #define CRC_BYTES 4
 #define RETRY_NS (10 * NS_PER_SEC)
@@ -13,7 +17,7 @@
 struct state_file {
     struct state_file_options options;
     struct metric *errors_total;
-    struct buf due; /* the bytes to write next; empty if none */
+    struct buf pending; /* the bytes to write next; empty if none */
     struct timer retry;
     bool is_stopped;
     bool was_unreadable;
@@ -21,7 +25,7 @@ struct state_file {
 
     /* Held during a write. The loop takes it only in state_file_store_now(), which blocks anyway. */
     struct posix_monitor *lock;
-    bool is_overtaken; /* The file has newer contents than `writing`. */
+    bool is_superseded; /* state_file_store_now() has written newer contents than `writing` */
 
     /* The thread pool owns these while `is_writing`. */
     bool is_writing;
@@ -31,7 +35,7 @@ struct state_file {
     struct errbuf why;
 };
 
-static void report(const struct state_file *file, const char *message, const char *cause)
+static void report_error(const struct state_file *file, const char *message, const char *cause)
 {
     metric_add(file->errors_total, 1);
     LOG_WARN(&file->options.log, message, log_str("dir", file->options.dir),
@@ -48,7 +52,7 @@ static void write_run(struct job *job)
 {
     struct state_file *file = CONTAINER_OF(job, struct state_file, job);
     posix_monitor_enter(file->lock);
-    if (!file->is_overtaken) {
+    if (!file->is_superseded) {
         write_locked(file, &file->writing);
     }
     posix_monitor_leave(file->lock);
@@ -56,21 +60,22 @@ static void write_run(struct job *job)
 
 static void write_done(struct job *job);
 
+/* Moves the pending bytes to the job. Returns false if there are none, or if a job is in flight. */
 static bool begin_write(struct state_file *file)
 {
-    if (file->is_writing || file->due.len == 0) {
+    if (file->is_writing || file->pending.len == 0) {
         return false;
     }
     timer_stop(file->options.loop, &file->retry);
     file->is_writing = true;
-    file->is_overtaken = false;
-    file->writing = file->due;
-    file->due = (struct buf){0};
+    file->is_superseded = false;
+    file->writing = file->pending;
+    file->pending = (struct buf){0};
     file->job = (struct job){.run = write_run, .done = write_done};
     return true;
 }
 
-static void write_if_due(struct state_file *file)
+static void write_if_pending(struct state_file *file)
 {
     if (begin_write(file)) {
         executor_submit(file->options.env->pool, &file->job);
@@ -82,80 +87,84 @@ static void write_done(struct job *job)
     struct state_file *file = CONTAINER_OF(job, struct state_file, job);
     file->is_writing = false;
     if (file->err != ERR_OK) {
-        report(file, "cannot write a metadata file", file->why.text);
+        report_error(file, "cannot write a metadata file", file->why.text);
     }
-    if (file->err != ERR_OK && file->due.len == 0 && !file->is_stopped) {
-        file->due = file->writing;
+    if (file->err != ERR_OK && file->pending.len == 0 && !file->is_stopped) {
+        file->pending = file->writing;
         file->writing = (struct buf){0};
         timer_start(file->options.loop, &file->retry, loop_now(file->options.loop) + RETRY_NS);
         return;
     }
     buf_fini(&file->writing);
-    write_if_due(file);
+    write_if_pending(file);
 }
 
 static void on_retry(struct timer *timer)
 {
-    write_if_due(CONTAINER_OF(timer, struct state_file, retry));
+    write_if_pending(CONTAINER_OF(timer, struct state_file, retry));
 }
 
 static void append_binding(struct wal_point point, struct buf *out)
 {
-    uint8_t *at = buf_extend(out, BINDING_BYTES);
-    memset(at, 0, BINDING_BYTES);
-    put_le64(at, BINDING_TAG | point.segment);
-    put_le32(at + 8, (uint32_t)point.offset + 1);
-    put_le32(at + 12, point.crc);
+    uint8_t *binding = buf_extend(out, BINDING_BYTES);
+    memset(binding, 0, BINDING_BYTES);
+    put_le64(binding, BINDING_TAG | point.segment);
+    put_le32(binding + 8, (uint32_t)point.offset + 1);
+    put_le32(binding + 12, point.crc);
 }
 
 /* Removes the binding from the end of `body`. Returns false if there is none. */
-static bool take_binding(struct slice *body, struct wal_point *out)
+static bool strip_binding(struct slice *body, struct wal_point *out)
 {
     if (body->len < BINDING_BYTES ||
         get_le64(body->data + body->len - BINDING_BYTES) < BINDING_TAG) {
         return false;
     }
     body->len -= BINDING_BYTES;
-    const uint8_t *at = body->data + body->len;
-    *out = (struct wal_point){.segment = get_le64(at) - BINDING_TAG,
-                              .offset = get_le32(at + 8) & ~1u,
-                              .crc = get_le32(at + 12)};
+    const uint8_t *binding = body->data + body->len;
+    /* The stored offset is a multiple of 8, plus 1, so clearing the low bit restores it. */
+    *out = (struct wal_point){.segment = get_le64(binding) - BINDING_TAG,
+                              .offset = get_le32(binding + 8) & ~1u,
+                              .crc = get_le32(binding + 12)};
     return true;
 }
 
-static void set_due(struct state_file *file, struct slice contents)
+/* Frames `contents` with the IDs, the binding and the CRC, and makes that the pending bytes. */
+static void set_pending(struct state_file *file, struct slice contents)
 {
     ASSERT(contents.len <= STATE_FILE_BYTES_MAX - HEAD_BYTES - BINDING_BYTES - CRC_BYTES);
-    buf_reset(&file->due);
-    put_le64(buf_extend(&file->due, 8), file->options.cluster_id);
-    put_le64(buf_extend(&file->due, 8), file->options.member_id);
-    buf_append(&file->due, contents.data, contents.len);
-    append_binding(wal_synced_point(file->options.wal), &file->due);
-    uint32_t crc = crc32c(0, file->due.data, file->due.len);
-    put_le32(buf_extend(&file->due, CRC_BYTES), crc);
+    buf_reset(&file->pending);
+    put_le64(buf_extend(&file->pending, 8), file->options.cluster_id);
+    put_le64(buf_extend(&file->pending, 8), file->options.member_id);
+    buf_append(&file->pending, contents.data, contents.len);
+    append_binding(wal_synced_point(file->options.wal), &file->pending);
+    uint32_t crc = crc32c(0, file->pending.data, file->pending.len);
+    put_le32(buf_extend(&file->pending, CRC_BYTES), crc);
 }
 
 void state_file_store(struct state_file *file, struct slice contents)
 {
-    set_due(file, contents);
-    write_if_due(file);
+    set_pending(file, contents);
+    write_if_pending(file);
 }
 
 void state_file_store_now(struct state_file *file, struct slice contents)
 {
-    set_due(file, contents);
+    set_pending(file, contents);
     if (begin_write(file)) {
         write_run(&file->job);
         write_done(&file->job);
         return;
     }
-    /* The bytes stay due, so the end of the job in flight reports a failure and writes them again. */
+    /* A job is in flight, so write past it. The bytes stay pending: write_done() reports a failure of this write, and
+     * writes them again. */
     posix_monitor_enter(file->lock);
-    file->is_overtaken = true;
-    write_locked(file, &file->due);
+    file->is_superseded = true;
+    write_locked(file, &file->pending);
     posix_monitor_leave(file->lock);
 }
 
+/* Checks that the WAL contains the position that the file is bound to. A purged segment passes. */
 static FALLIBLE check_binding(struct state_file *file, struct wal_point point, struct errbuf *why)
 {
     const struct state_file_options *options = &file->options;
@@ -169,7 +178,7 @@ static FALLIBLE check_binding(struct state_file *file, struct wal_point point, s
     return file->outlived_binding ? ERR_OK : err;
 }
 
-/* Leaves the contents and the binding in *bytes. */
+/* Checks the CRC and the IDs, and leaves the contents and the binding in *bytes. ERR_EXISTS: it is another member's. */
 static FALLIBLE strip_frame(struct slice *bytes, uint64_t cluster_id, uint64_t member_id,
                             struct errbuf *why)
 {
@@ -189,7 +198,7 @@ static FALLIBLE unwrap(struct state_file *file, struct slice bytes, struct buf *
 {
     struct wal_point point;
     TRY(strip_frame(&bytes, file->options.cluster_id, file->options.member_id, why));
-    if (take_binding(&bytes, &point)) {
+    if (strip_binding(&bytes, &point)) {
         TRY(check_binding(file, point, why));
     }
     buf_append_slice(contents, bytes);
@@ -206,7 +215,7 @@ FALLIBLE state_file_read(const struct state_file_options *options, struct buf *c
     struct slice body = buf_slice(&bytes);
     err = err == ERR_OK ? strip_frame(&body, options->cluster_id, options->member_id, why) : err;
     if (err == ERR_OK) {
-        (void)take_binding(&body, &point);
+        (void)strip_binding(&body, &point);
         buf_append_slice(contents, body);
     }
     buf_fini(&bytes);
@@ -232,7 +241,7 @@ struct state_file *state_file_open(const struct state_file_options *options, str
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         file->was_unreadable = err != ERR_EXISTS;
-        report(file, "cannot use a metadata file; starting without it", why.text);
+        report_error(file, "cannot use a metadata file; starting without it", why.text);
     }
     buf_fini(&bytes);
     mem_free(label);
@@ -252,7 +261,7 @@ bool state_file_outlived_binding(const struct state_file *file)
 void state_file_stop(struct state_file *file)
 {
     file->is_stopped = true;
-    write_if_due(file);
+    write_if_pending(file);
 }
 
 bool state_file_is_idle(const struct state_file *file)
@@ -267,7 +276,7 @@ void state_file_close(struct state_file **file)
     }
     ASSERT(!(*file)->is_writing);
     timer_stop((*file)->options.loop, &(*file)->retry);
-    buf_fini(&(*file)->due);
+    buf_fini(&(*file)->pending);
     posix_monitor_free(&(*file)->lock);
     mem_free(*file);
     *file = NULL;

@@ -4,7 +4,8 @@
  * and a write is retried.
  *
  * Format, little-endian: the cluster ID and the member ID in 8 bytes each, the contents, the binding, and the CRC-32C
- * of all that. The binding is a point of the WAL: its segment in 6 bytes, 2 bytes of ones, its offset plus 1 and its
+ * of all that. The binding is the position up to which the WAL was synced when the file was stored, and exposes a WAL
+ * that was replaced since. It has the segment in 6 bytes, 2 bytes of ones, its offset plus 1 and its
  * checksum in 4 bytes each, and 16 zeros. The files of releases up to 0.4 have none.
  *
  * Threads: loop thread only. */

@@ -1,9 +1,11 @@
 #include "datadir/stored_dialects.h"
 
-/* The release of 3.4 in Debian 12 refuses the fewest entries, as most releases of 3.4 do. */
+/* The patch release that is assumed for etcd 3.4. It is Debian 12's, and like most of them rejects the fewest
+ * entries. */
 #define PATCH_3_4 23
 
-/* The upstream member that proposes an entry checks its reads, and its client gets that result. */
+/* `unstated` applies to entries that name no dialect, which upstream members propose. It omits
+ * DIALECT_UNCHECKED_READS, because the proposing member checks the entry's reads, and its client gets that result. */
 struct dialects dialects_beside_upstream(dialect_flags dialect)
 {
     return (struct dialects){.own = dialect,

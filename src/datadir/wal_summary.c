@@ -5,6 +5,7 @@
 #include "raft/confchange.h"
 #include "storage/raftconv.h"
 
+/* Records that the WAL names member `id` at `index`. */
 static void add_member(struct wal_summary *summary, raft_index index, raft_id id)
 {
     summary->first_named_at = summary->first_named_at == 0 ? index : summary->first_named_at;
@@ -14,7 +15,7 @@ static void add_member(struct wal_summary *summary, raft_index index, raft_id id
     }
 }
 
-/* Returns the element of `terms` that ends at byte `end`, or zeros before the first. */
+/* `terms` is an array of wal_position. Returns the element that ends at byte `end`, or zeros if `end` is 0. */
 static struct wal_position term_ending_at(const struct buf *terms, size_t end)
 {
     struct wal_position first = {0};
@@ -42,7 +43,7 @@ static void add_entry(struct wal_summary *summary, struct slice data)
     if (raftpb_entry_decode(data, &entry) != ERR_OK || entry.index == 0) {
         return;
     }
-    /* An entry replaces the one with its index, and all later ones. */
+    /* Drop the terms that begin at or after this entry, because it overwrites the log from its index on. */
     terms->len = terms_up_to(terms, entry.index - 1);
     if (term_ending_at(terms, terms->len).term != entry.term) {
         const struct wal_position first = {.index = entry.index, .term = entry.term};
@@ -68,7 +69,7 @@ static void add_hard_state(struct wal_summary *summary, struct slice data)
     }
     summary->hard_state =
         (struct raft_hard_state){.term = state.term, .vote = state.vote, .commit = state.commit};
-    /* The initial term has no election, but every restore tool records a vote in it. */
+    /* A vote in the initial term marks a restore: that term has no election, but every restore tool records one. */
     if (state.term == INITIAL_TERM && state.vote != RAFT_NONE && summary->restored_at == 0) {
         summary->restored_at = state.commit;
         summary->recovered_in = INITIAL_TERM;
@@ -119,8 +120,8 @@ bool wal_summary_add(int64_t type, uint32_t crc, struct slice data, void *ctx)
 
 bool wal_summary_names(const struct wal_summary *summary, raft_id id)
 {
-    for (size_t at = 0; at < summary->members.len; at += sizeof(id)) {
-        if (memcmp(summary->members.data + at, &id, sizeof(id)) == 0) {
+    for (size_t offset = 0; offset < summary->members.len; offset += sizeof(id)) {
+        if (memcmp(summary->members.data + offset, &id, sizeof(id)) == 0) {
             return true;
         }
     }

@@ -79,7 +79,7 @@ static bool is_kept(const struct backup *b, const struct raft_entry *entry)
 }
 
 /* Empties the unwanted entries. Dropping them would renumber the later ones, and invalidate the database's indexes. */
-static void empty_entries(struct backup *b)
+static void blank_unwanted_entries(struct backup *b)
 {
     size_t count = 0;
     for (size_t i = 0; i < b->log.entry_count; i++) {
@@ -105,7 +105,8 @@ static void write_done(struct wal_write *write)
     CONTAINER_OF(write, struct waiting_write, write)->is_done = true;
 }
 
-static void append(struct backup *b, struct wal *wal)
+/* Writes the snapshot record, the entries and the hard state, and waits until they are synced. */
+static void append_and_wait(struct backup *b, struct wal *wal)
 {
     struct wal_snapshot record = {
         .index = b->snap.index, .term = b->snap.term, .conf_state = b->snap.conf_state};
@@ -124,6 +125,7 @@ static void append(struct backup *b, struct wal *wal)
     }
 }
 
+/* Creates the target's WAL with new member and cluster IDs, and writes the entries to it. */
 static FALLIBLE write_log(struct backup *b)
 {
     struct id_generator ids;
@@ -141,7 +143,7 @@ static FALLIBLE write_log(struct backup *b)
         err = wal_open(&config, (struct wal_position){0}, &wal, &contents, b->why);
     }
     if (err == ERR_OK) {
-        append(b, wal);
+        append_and_wait(b, wal);
     }
     wal_close(&wal);
     wal_contents_fini(&contents);
@@ -221,17 +223,18 @@ static FALLIBLE write_database(struct backup *b)
 
 /* ---- the backup ------------------------------------------------------------------------------ */
 
-static void note_name(const char *, void *ctx)
+static void set_has_any(const char *, void *ctx)
 {
     bool *has_any = ctx;
     *has_any = true;
 }
 
-/* Requires an empty target. It may be a member's directory by mistake, which must not be marked as incomplete. */
+/* Fails unless the target is empty. This is checked before the target is marked as incomplete
+ * (offline/incomplete.h), because it may be a member's directory by mistake. */
 static FALLIBLE check_target(struct backup *b)
 {
     bool has_any = false;
-    enum err err = disk_list(b->disk, b->target_snap_dir, note_name, &has_any, b->why);
+    enum err err = disk_list(b->disk, b->target_snap_dir, set_has_any, &has_any, b->why);
     TRY(err == ERR_NOT_FOUND ? ERR_OK : err);
     if (has_any) {
         return errf(b->why, ERR_EXISTS, "%s is not empty", b->target_snap_dir);
@@ -248,7 +251,7 @@ static FALLIBLE run(struct backup *b)
     TRY(load_snapshot(b));
     TRY(wal_read(b->disk, b->wal_dir, (struct wal_position){b->snap.index, b->snap.term}, &b->log,
                  b->why));
-    empty_entries(b);
+    blank_unwanted_entries(b);
     TRY(incomplete_mark(b->disk, b->options->backup_dir, b->why));
     enum err err = check_target(b); /* An overlapping run may have finished meanwhile. */
     if (err != ERR_OK) {

@@ -1,15 +1,26 @@
-/* A commit has these steps, each of which is durable before the next:
+/* The swap uses these paths. NAME is the argument of data_swap_commit(), and WAL_DIR exists only with --wal-dir.
  *
- *   1. write the name of the directory for the old member to recovery.tmp/journal, and mark the data directory
- *   2. move the files of a separate WAL directory to its subdirectory NAME
- *   3. move member to NAME/member. An empty directory stands in for a missing one
- *   4. move the new files into a separate WAL directory
- *   5. move the new member into place
- *   6. remove the mark
+ *   DATA_DIR/member/                   the member in use
+ *   DATA_DIR/recovery.tmp/             work_dir
+ *   DATA_DIR/recovery.tmp/new/member/  the new member, before the commit
+ *   DATA_DIR/recovery.tmp/journal      contains NAME, so that a later run can undo the commit
+ *   DATA_DIR/NAME/member/              the old member, after the commit
+ *   WAL_DIR/                           the WAL in use
+ *   WAL_DIR/recovery-wal.tmp/          the new WAL, before the commit
+ *   WAL_DIR/NAME/                      the old WAL, after the commit
  *
- * NAME/member shows whether the files in the WAL directory are old or new, so the steps can be undone from any point.
- * They are never completed instead, because the reasons for the swap may no longer hold. The temporary directories never
- * contain old data. */
+ * A commit has these steps, each of which is durable before the next:
+ *
+ *   1. Write the journal. Then mark DATA_DIR as incomplete (offline/incomplete.h), which keeps servers from starting.
+ *   2. Move the old WAL files from WAL_DIR to WAL_DIR/NAME.
+ *   3. Move the old member to DATA_DIR/NAME/member. If there is none, an empty directory stands in for it.
+ *   4. Move the new WAL files to WAL_DIR.
+ *   5. Move the new member to DATA_DIR/member.
+ *   6. Remove the mark.
+ *
+ * If DATA_DIR/NAME/member exists, step 3 is done, and any WAL files in WAL_DIR are new; otherwise they are old. So
+ * an interrupted commit can be undone from any step. It is never completed instead, because the reasons for the swap
+ * may no longer hold. The two .tmp directories never hold the only copy of old data, so they can be deleted. */
 #include "offline/data_swap.h"
 
 #include "env/posix/tools/posix_owner.h"
@@ -45,7 +56,7 @@ static const char *without_final_slashes(struct data_swap *swap, const char *pat
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-/* Each missing directory gets the owner of its parent. */
+/* Creates a directory and its missing parents durably. Each gets the owner of its parent. */
 static FALLIBLE make_dir(struct data_swap *swap, const char *path, struct errbuf *why)
 {
     struct file_info info;
@@ -77,9 +88,9 @@ static FALLIBLE copy_file(struct data_swap *swap, const char *from, const char *
     size_t len = COPY_STEP;
     enum err err = disk_open(swap->disk, from, FILE_READ, &source, why);
     err = err == ERR_OK ? disk_open(swap->disk, to, FILE_WRITE | FILE_CREATE, &target, why) : err;
-    for (uint64_t at = 0; err == ERR_OK && len == COPY_STEP; at += len) {
-        err = file_pread(source, data, COPY_STEP, at, &len, why);
-        err = err == ERR_OK ? file_pwrite(target, data, len, at, why) : err;
+    for (uint64_t offset = 0; err == ERR_OK && len == COPY_STEP; offset += len) {
+        err = file_pread(source, data, COPY_STEP, offset, &len, why);
+        err = err == ERR_OK ? file_pwrite(target, data, len, offset, why) : err;
     }
     err = err == ERR_OK ? file_sync(target, why) : err;
     file_close(&source);
@@ -94,7 +105,7 @@ static bool has_suffix(const char *name, const char *suffix)
     return dot != NULL && strcmp(dot, suffix) == 0;
 }
 
-/* Each collector appends the names that it wants, with their NUL, to the buffer `ctx`. */
+/* The two collect_*() callbacks of disk_list() append each matching name, with its NUL, to the buffer `ctx`. */
 static void collect_wal_file(const char *name, void *ctx)
 {
     if (has_suffix(name, ".wal") || has_suffix(name, ".tmp") || has_suffix(name, ".broken") ||
@@ -113,7 +124,8 @@ static void collect_permanent_file(const char *name, void *ctx)
 typedef enum err transfer_fn(struct data_swap *swap, const char *from, const char *to,
                              struct errbuf *why);
 
-/* Subdirectories are left out. A missing source is empty, and the target is created for the first file. */
+/* Moves or copies, by `transfer`, the files that `collect` selects in the directory `from`. Skips subdirectories. A
+ * missing `from` counts as empty, and `to` is created only if there is a file. */
 static FALLIBLE transfer_files(struct data_swap *swap, const char *from, const char *to,
                                void (*collect)(const char *name, void *ctx), transfer_fn *transfer,
                                struct errbuf *why)
@@ -121,8 +133,8 @@ static FALLIBLE transfer_files(struct data_swap *swap, const char *from, const c
     struct buf names = {0};
     enum err err = disk_list(swap->disk, from, collect, &names, why);
     err = err == ERR_NOT_FOUND ? ERR_OK : err;
-    for (size_t at = 0; err == ERR_OK && at < names.len;) {
-        const char *name = (const char *)names.data + at;
+    for (size_t offset = 0; err == ERR_OK && offset < names.len;) {
+        const char *name = (const char *)names.data + offset;
         const char *path = path_in(swap, from, name);
         struct file_info info;
         err = disk_stat(swap->disk, path, &info, why);
@@ -130,7 +142,7 @@ static FALLIBLE transfer_files(struct data_swap *swap, const char *from, const c
             err = make_dir(swap, to, why);
             err = err == ERR_OK ? transfer(swap, path, path_in(swap, to, name), why) : err;
         }
-        at += strlen(name) + 1;
+        offset += strlen(name) + 1;
     }
     buf_fini(&names);
     return err == ERR_OK && disk_exists(swap->disk, to) ? disk_sync_dir(swap->disk, to, why) : err;
@@ -148,8 +160,8 @@ static FALLIBLE copy_files(struct data_swap *swap, const char *from, const char 
     return transfer_files(swap, from, to, collect_permanent_file, copy_file, why);
 }
 
-/* Returns NULL if the directory is missing, or was empty and has been removed. */
-static const char *keep_unless_empty(struct data_swap *swap, const char *path)
+/* Removes the directory if it is empty. Returns `path` if it still exists, and otherwise NULL. */
+static const char *rmdir_if_empty(struct data_swap *swap, const char *path)
 {
     bool is_gone = disk_rmdir(swap->disk, path, NULL) == ERR_OK || !disk_exists(swap->disk, path);
     return is_gone ? NULL : path;
@@ -157,6 +169,7 @@ static const char *keep_unless_empty(struct data_swap *swap, const char *path)
 
 /* ---- the commit ------------------------------------------------------------------------------ */
 
+/* Reverses the steps of a commit, however far it got, and removes the mark. */
 static FALLIBLE undo(struct data_swap *swap, const char *name, struct errbuf *why)
 {
     const char *old_dir = path_in(swap, swap->data_dir, name);
@@ -165,6 +178,7 @@ static FALLIBLE undo(struct data_swap *swap, const char *name, struct errbuf *wh
     enum err err = disk_stat(swap->disk, old_member, &info, why);
     TRY(err == ERR_NOT_FOUND ? ERR_OK : err);
     if (err == ERR_OK) {
+        /* Step 3 was done: reverse steps 5, 4 and 3. */
         if (disk_exists(swap->disk, swap->member_dir)) {
             TRY(move_entry(swap, swap->member_dir, path_in(swap, swap->new_data_dir, "member"),
                            why));
@@ -173,19 +187,21 @@ static FALLIBLE undo(struct data_swap *swap, const char *name, struct errbuf *wh
         TRY(move_entry(swap, old_member, swap->member_dir, why));
     }
     if (swap->wal_dir != NULL) {
+        /* Reverse step 2. */
         TRY(move_wal(swap, path_in(swap, swap->wal_dir, name), swap->wal_dir, why));
-        (void)keep_unless_empty(swap, path_in(swap, swap->wal_dir, name));
+        (void)rmdir_if_empty(swap, path_in(swap, swap->wal_dir, name));
     }
-    (void)keep_unless_empty(swap, old_dir);
+    (void)rmdir_if_empty(swap, old_dir);
     return incomplete_clear(swap->disk, swap->data_dir, why);
 }
 
+/* Undoes the commit that the journal names. Fails if the mark is from an interrupted restore, which has no work_dir. */
 static FALLIBLE undo_interrupted(struct data_swap *swap, struct errbuf *why)
 {
     struct buf name = {0};
     const char *journal = path_in(swap, swap->work_dir, "journal");
     if (!disk_exists(swap->disk, swap->work_dir)) {
-        return incomplete_refuse(swap->disk, swap->data_dir, why); /* A restore has marked it. */
+        return incomplete_refuse(swap->disk, swap->data_dir, why);
     }
     enum err err = disk_read_file(swap->disk, journal, NAME_LEN_MAX, &name, why);
     if (err == ERR_OK && (name.len == 0 || strpbrk(buf_cstr(&name), "./") != NULL)) {
@@ -197,6 +213,7 @@ static FALLIBLE undo_interrupted(struct data_swap *swap, struct errbuf *why)
     return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot undo an interrupted recovery");
 }
 
+/* Checks that NAME is unused, locks the old member, gives the new files its owner, and writes the journal. */
 static FALLIBLE prepare_commit(struct data_swap *swap, const char *name, struct errbuf *why)
 {
     const char *old_dir = path_in(swap, swap->data_dir, name);
@@ -216,7 +233,8 @@ static FALLIBLE prepare_commit(struct data_swap *swap, const char *name, struct 
     return disk_sync_dir(swap->disk, swap->data_dir, why);
 }
 
-static FALLIBLE exchange(struct data_swap *swap, const char *name, struct errbuf *why)
+/* Sets the mark, and performs steps 2 to 6. */
+static FALLIBLE swap_members(struct data_swap *swap, const char *name, struct errbuf *why)
 {
     const char *old_dir = path_in(swap, swap->data_dir, name);
     const char *wal_dir = swap->wal_dir;
@@ -234,9 +252,9 @@ FALLIBLE data_swap_commit(struct data_swap *swap, const char *name, struct errbu
     ASSERT(swap->directory_lock != NULL);
     ASSERT(strpbrk(name, "./") == NULL);
     TRY(prepare_commit(swap, name, why));
-    enum err err = exchange(swap, name, why);
+    enum err err = swap_members(swap, name, why);
     if (err != ERR_OK) {
-        /* The mark may be gone already, and the steps must not be undone without it. */
+        /* Set the mark again before the undo, in case step 6 removed it: no server may start on a half-undone swap. */
         struct errbuf cause;
         enum err marked = incomplete_mark(swap->disk, swap->data_dir, &cause);
         if ((marked != ERR_OK && marked != ERR_EXISTS) || undo(swap, name, &cause) != ERR_OK) {
@@ -246,10 +264,10 @@ FALLIBLE data_swap_commit(struct data_swap *swap, const char *name, struct errbu
         return err;
     }
     const char *old_dir = path_in(swap, swap->data_dir, name);
-    (void)keep_unless_empty(swap, path_in(swap, old_dir, "member"));
-    swap->old_data_dir = keep_unless_empty(swap, old_dir);
+    (void)rmdir_if_empty(swap, path_in(swap, old_dir, "member"));
+    swap->old_data_dir = rmdir_if_empty(swap, old_dir);
     swap->old_wal_dir =
-        swap->wal_dir == NULL ? NULL : keep_unless_empty(swap, path_in(swap, swap->wal_dir, name));
+        swap->wal_dir == NULL ? NULL : rmdir_if_empty(swap, path_in(swap, swap->wal_dir, name));
     return ERR_OK;
 }
 
@@ -396,10 +414,10 @@ void data_swap_close(struct data_swap *swap)
     if (swap->directory_lock != NULL && !data_swap_is_pending(swap)) {
         remove_temporary_files(swap);
         if (swap->is_wal_dir_new) {
-            (void)keep_unless_empty(swap, swap->wal_dir);
+            (void)rmdir_if_empty(swap, swap->wal_dir);
         }
         if (swap->is_data_dir_new) {
-            (void)keep_unless_empty(swap, swap->data_dir);
+            (void)rmdir_if_empty(swap, swap->data_dir);
         }
     }
     file_close(&swap->database_lock);

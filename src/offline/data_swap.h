@@ -32,10 +32,10 @@ struct data_swap {
     struct arena arena;
     const char *data_dir;
     const char *member_dir;
-    const char *wal_dir; /* NULL: it is member/wal */
-    bool is_data_dir_new;
+    const char *wal_dir;  /* NULL: it is member/wal */
+    bool is_data_dir_new; /* created by data_swap_open() */
     bool is_wal_dir_new;
-    bool has_copy;
+    bool has_copy; /* data_swap_copy() has succeeded */
     struct file *directory_lock;
     struct file *database_lock;
 };

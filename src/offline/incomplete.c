@@ -21,7 +21,8 @@ FALLIBLE incomplete_mark(struct disk *disk, const char *data_dir, struct errbuf 
     enum err err = disk_open(disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &file, why);
     err = err == ERR_OK ? file_sync(file, why) : err;
     file_close(&file);
-    /* Any other file of that name also stops a member, and must not be replaced. */
+    /* If the existing file is not our empty mark, leave it and succeed: any file of that name stops a member. If it
+     * is the mark of another run, ERR_EXISTS stays, and incomplete_refuse() sets the message. */
     if (err == ERR_EXISTS && incomplete_refuse(disk, data_dir, why) == ERR_OK &&
         disk_exists(disk, path)) {
         err = ERR_OK;

@@ -1,3 +1,8 @@
+/* The steps, in replay():
+ *   1. Read the newest .snap file and the WAL after it.
+ *   2. Copy the database, and open a state machine on the copy.
+ *   3. Apply the entries, first the committed ones and then the rest.
+ *   4. Collect warnings about the data, and the time at which the member was last up to date. */
 #include "offline/member_replay.h"
 
 #include "codec/proto/raftpb.h"
@@ -9,7 +14,7 @@
 #include "offline/snapshot_file.h"
 #include "state/timeline.h"
 
-/* A member keeps member/times within a few megabytes. A larger file only costs the time in the report. */
+/* A member keeps member/times within a few megabytes. A larger file is ignored, and the time is then unknown. */
 #define TIMES_BYTES_MAX ((size_t)64 << 20)
 
 struct replayer {
@@ -81,6 +86,7 @@ static FALLIBLE copy_database(struct replayer *r)
     return snapshot_file_copy(&copy, r->why);
 }
 
+/* Fails if the WAL and the database do not belong together, or if the WAL does not cover the database's index. */
 static FALLIBLE check_pairing(struct replayer *r)
 {
     struct backend *backend = r->machine->backend;
@@ -171,7 +177,8 @@ static FALLIBLE open_machine(struct replayer *r)
     return machine_load(r->machine, r->why);
 }
 
-/* As at the start of a server, the database stands in for a file that cannot be read. */
+/* Sets the rules for entries that do not state their dialect, as a server does at startup: from member/dialect, or
+ * else from the database. */
 static void choose_dialects(struct replayer *r)
 {
     struct dialects *dialects = &r->machine->dialects;
@@ -228,13 +235,14 @@ static FALLIBLE apply_log(struct replayer *r)
 
 /* ---- warnings and the last time -------------------------------------------------------------- */
 
-static void add_doubt(struct member_replay *out, const char *text)
+static void add_warning(struct member_replay *out, const char *text)
 {
-    ASSERT(out->doubt_count < MEMBER_REPLAY_DOUBTS_MAX);
-    errf(&out->doubts[out->doubt_count++], ERR_CORRUPT, "%s", text);
+    ASSERT(out->warning_count < MEMBER_REPLAY_WARNINGS_MAX);
+    errf(&out->warnings[out->warning_count++], ERR_CORRUPT, "%s", text);
 }
 
-static void find_doubts(struct replayer *r)
+/* Warns if the member was found inconsistent, is marked as rolled back or diverged, or has a CORRUPT alarm. */
+static void collect_warnings(struct replayer *r)
 {
     const struct alarms *alarms = r->machine->alarms;
     struct buf status = {0};
@@ -242,24 +250,24 @@ static void find_doubts(struct replayer *r)
     /* The first byte of the member status is 0 if the data is consistent. */
     if (read_state_file(r, SIDE_FILE_MEMBER_STATUS, &status) != ERR_OK ||
         (status.len > 0 && status.data[0] != 0)) {
-        add_doubt(r->out, "this member rejects clients, because its data differed from the "
-                          "others'; continue only if its data is the right one");
+        add_warning(r->out, "this member rejects clients, because its data differed from the "
+                            "others'; continue only if its data is the right one");
     }
     buf_fini(&status);
     if (rollback_check(r->config, r->disk, NULL, &mark) != ERR_OK) {
-        add_doubt(r->out, mark.text);
+        add_warning(r->out, mark.text);
     }
     for (size_t i = 0; i < alarms_count(alarms); i++) {
         struct alarm alarm = alarms_at(alarms, i);
         if (alarm.type == ALARM_CORRUPT && alarm.member_id == r->out->member_id) {
-            add_doubt(r->out, "this member has a CORRUPT alarm, because its data differed from "
-                              "the others'; continue only if its data is the right one");
+            add_warning(r->out, "this member has a CORRUPT alarm, because its data differed from "
+                                "the others'; continue only if its data is the right one");
         }
     }
 }
 
-/* Upstream etcd records no times, so the file may be missing. */
-static void find_time(struct replayer *r)
+/* Sets current_ms from member/times, the record of when revisions were current. Upstream etcd has no such file. */
+static void read_last_current_time(struct replayer *r)
 {
     struct timeline times = {0};
     struct buf file = {0};
@@ -278,8 +286,8 @@ static FALLIBLE replay(struct replayer *r)
     TRY(copy_database(r));
     TRY(open_machine(r));
     TRY(apply_log(r));
-    find_doubts(r);
-    find_time(r);
+    collect_warnings(r);
+    read_last_current_time(r);
     return ERR_OK;
 }
 

@@ -13,7 +13,7 @@
 #include "raft/types.h"
 #include "state/membership/member.h"
 
-#define MEMBER_REPLAY_DOUBTS_MAX 3
+#define MEMBER_REPLAY_WARNINGS_MAX 3
 #define MEMBER_REPLAY_COPY "db"
 
 struct member_replay_options {
@@ -40,9 +40,9 @@ struct member_replay {
     struct member_set *members;
     struct v2store *v2;
     bool has_v2_keys;
-    /* The reasons to distrust the data. A restore would discard the marks that show them. */
-    struct errbuf doubts[MEMBER_REPLAY_DOUBTS_MAX];
-    size_t doubt_count;
+    /* Signs that the data is wrong. The caller must show them, because a restore discards their evidence. */
+    struct errbuf warnings[MEMBER_REPLAY_WARNINGS_MAX];
+    size_t warning_count;
 };
 
 /* Returns the index of the WAL's last readable entry, or 0. */

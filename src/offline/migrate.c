@@ -46,6 +46,7 @@ static int64_t clock_now(void *ctx)
     return env_now_wall(ctx);
 }
 
+/* Builds the configuration that a server would have for these directories, for its paths and defaults. */
 static FALLIBLE make_config(struct migration *m)
 {
     static const char *const no_environment[] = {NULL};
@@ -132,7 +133,8 @@ static FALLIBLE rebuild_store(struct migration *m)
 
 static void add_row(struct migration *m, const struct kv_row *row)
 {
-    if ((m->count & (m->count + 1)) == 0) { /* full: 2^n - 1 */
+    /* The capacity is always 2^n - 1, so the array is full when the count has that form. */
+    if ((m->count & (m->count + 1)) == 0) {
         m->rows = mem_realloc(m->rows, (2 * m->count + 1) * sizeof(*m->rows));
     }
     m->rows[m->count++] = *row;
@@ -175,6 +177,7 @@ static FALLIBLE read_tree(struct migration *m, const struct keys2_node **out)
 
 /* ---- the --transformer program --------------------------------------------------------------- */
 
+/* Appends a node and all below it as JSON objects, which are the transformer's input. */
 static void write_nodes(const struct migration *m, const struct keys2_node *node, struct buf *out)
 {
     if (!(m->options->skips_ttl && node->ttl_s != 0)) {
@@ -199,6 +202,7 @@ static void write_nodes(const struct migration *m, const struct keys2_node *node
     }
 }
 
+/* Parses the transformer's output: length-prefixed KeyValue messages. */
 static FALLIBLE read_rows(struct migration *m, struct slice text)
 {
     struct reader reader = reader_init(text);
@@ -216,6 +220,7 @@ static FALLIBLE read_rows(struct migration *m, struct slice text)
     return ERR_OK;
 }
 
+/* Converts the tree into rows with the user's program, through two temporary files. */
 static FALLIBLE transform(struct migration *m, const struct keys2_node *tree)
 {
     const char *from = arena_printf(&m->arena, "%s.nodes", m->scratch);
@@ -300,7 +305,8 @@ static FALLIBLE check_log(struct migration *m, uint64_t consistent)
     return ERR_OK;
 }
 
-/* Writes the consistent index without the digest that may follow it, because the migration invalidates that digest. */
+/* Checks the WAL against the consistent index, and rewrites that index without the digest of the data that etcd.c
+ * may store after it. The migration invalidates that digest. */
 static FALLIBLE put_index(struct migration *m, struct bolt_bucket *meta)
 {
     struct slice row = SLICE_EMPTY;

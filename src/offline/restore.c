@@ -283,7 +283,7 @@ static FALLIBLE add_changes(struct restore *r)
         options->id->compact_revision = compact_revision;
     }
     TRY(backup_compact(&rows, compact_revision, r->why));
-    return backup_keep_attached(&rows, &options->findings->guessed_leases, r->why);
+    return backup_keep_attached(&rows, &options->findings->default_ttl_leases, r->why);
 }
 
 static FALLIBLE fresh_bucket(struct bolt_tx *tx, const char *name, struct bolt_bucket **out)

@@ -5,10 +5,12 @@
 
 #include <inttypes.h>
 
+/* A printed ID has FIELDS numbers. The first SIGNED_FIELDS are int64_t. */
 #define SIGNED_FIELDS 5
 #define FIELDS 8
 #define REVISIONS_PER_MS 10
-/* Release 0.6 counted microseconds. A store that it has restored stays on that clock. */
+/* Release 0.6 derived revisions from the clock in microseconds. A store at LONG_REVISION or above was restored by
+ * it, and keeps that unit. */
 #define LONG_REVISION INT64_C(100000000000000)
 #define LONG_REVISIONS_PER_MS 1000
 
@@ -45,7 +47,7 @@ bool restore_id_parse(struct slice text, struct restore_id *out)
     return true;
 }
 
-/* A missing bucket counts as empty. */
+/* Adds a bucket's name and rows to *hash. A missing bucket counts as empty. */
 static FALLIBLE hash_bucket(struct bolt_tx *tx, enum backend_bucket which, uint64_t *hash)
 {
     struct slice name = slice_str(backend_bucket_name(which));
@@ -59,7 +61,7 @@ static FALLIBLE hash_bucket(struct bolt_tx *tx, enum backend_bucket which, uint6
         err = bolt_cursor_first(&cursor, &item);
     }
     for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
-        /* The other rows of `meta` describe the member that sent the snapshot. */
+        /* Of `meta`, hash only the compact revision. Its other rows describe the member that sent the snapshot. */
         if (which != BUCKET_META || slice_eq_str(item.key, "scheduledCompactRev")) {
             *hash = hash64(hash64(*hash, item.key), item.value);
         }
@@ -84,8 +86,9 @@ int64_t restore_id_choose_revision(int64_t highest, int64_t previous_ms, int64_t
     if (highest >= RESTORE_REVISION_LIMIT) {
         return highest;
     }
-    int64_t clock = now_ms * (highest < LONG_REVISION ? REVISIONS_PER_MS : LONG_REVISIONS_PER_MS);
+    int64_t from_clock =
+        now_ms * (highest < LONG_REVISION ? REVISIONS_PER_MS : LONG_REVISIONS_PER_MS);
     int64_t elapsed_ms = previous_ms > 0 && previous_ms < now_ms ? now_ms - previous_ms : 0;
-    int64_t above = highest + RESTORE_UNSEEN_WRITES + elapsed_ms * (REVISIONS_PER_MS / 2);
-    return MAX(clock, above);
+    int64_t above_highest = highest + RESTORE_UNSEEN_WRITES + elapsed_ms * (REVISIONS_PER_MS / 2);
+    return MAX(from_clock, above_highest);
 }

@@ -19,10 +19,10 @@
 #include "storage/bolt/bolt.h"
 
 struct restore_id {
-    int64_t snapshot_revision;
-    int64_t snapshot_s; /* the time in the snapshot's name, in seconds since 1970 */
-    int64_t compact_revision;
-    int64_t bump_base;
+    int64_t snapshot_revision; /* of the snapshot that the restore started from */
+    int64_t snapshot_s;        /* the time in the snapshot's name, in seconds since 1970 */
+    int64_t compact_revision;  /* at which the restored store was compacted */
+    int64_t bump_base; /* the revision bump counts from here, if the restored revision is lower */
     int64_t chosen_ms; /* when the revision was taken from the clock, since 1970; 0: it was not */
     uint64_t generation;
     uint64_t state;

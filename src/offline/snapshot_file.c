@@ -40,7 +40,7 @@ static const struct {
     {16, MAGIC("\xed\xda\x0c\xed"), "is truncated or corrupt: it has no valid meta page"},
 };
 
-/* Returns the length of the database that begins with `head`. */
+/* Sets *out to the length of the database that begins with `head`. For any other file, the error names its format. */
 static FALLIBLE read_length(const char *path, struct slice head, uint64_t *out, struct errbuf *why)
 {
     if (bolt_copy_len(head, out)) {
@@ -59,13 +59,14 @@ static FALLIBLE read_length(const char *path, struct slice head, uint64_t *out, 
                 path);
 }
 
-static FALLIBLE check_length(const char *path, uint64_t size, uint64_t needed, struct errbuf *why)
+static FALLIBLE check_length(const char *path, uint64_t size, uint64_t database_len,
+                             struct errbuf *why)
 {
-    return size >= needed
+    return size >= database_len
                ? ERR_OK
                : errf(why, ERR_CORRUPT,
                       "%s is truncated: it has %" PRIu64 " of the database's %" PRIu64 " bytes",
-                      path, size, needed);
+                      path, size, database_len);
 }
 
 FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf *why)
@@ -73,7 +74,7 @@ FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf 
     struct file_info info;
     struct backup_reader reader = {0};
     size_t len = 0;
-    uint64_t needed = 0;
+    uint64_t database_len = 0;
     enum err err = ERR_OK;
     if (disk_stat(disk, path, &info, NULL) != ERR_OK ||
         backup_reader_open(disk, path, &reader, NULL) != ERR_OK) {
@@ -85,10 +86,10 @@ FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf 
         err =
             len > 0 && info.size == 0
                 ? errf(why, ERR_INVALID, "%s is a pipe or a device; save it to a file first", path)
-                : read_length(path, slice_of(head, len), &needed, why);
+                : read_length(path, slice_of(head, len), &database_len, why);
     }
     if (err == ERR_OK && reader.gzip == NULL) {
-        err = check_length(path, info.size, needed, why);
+        err = check_length(path, info.size, database_len, why);
     }
     mem_free(head);
     backup_reader_close(&reader);
@@ -100,15 +101,16 @@ FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf 
 struct copying {
     const struct snapshot_copy *copy;
     struct backup_reader source;
-    struct file *target; /* NULL if the source is only verified */
-    struct sha256 *sha;  /* NULL if the hash is not checked */
-    uint8_t *data;       /* STEP bytes */
-    uint64_t needed;     /* the length of the database, according to its meta page */
+    struct file *target;   /* NULL if the source is only verified */
+    struct sha256 *sha;    /* NULL if the hash is not checked */
+    uint8_t *data;         /* STEP bytes */
+    uint64_t database_len; /* the length of the database, according to its meta page */
     uint64_t copied;
     bool has_digest;
     uint8_t digest[SHA256_LEN]; /* the one in the source */
 };
 
+/* Reads the whole source, separates a trailing digest from it, and hashes and writes the rest as `c` requires. */
 static FALLIBLE copy_all(struct copying *c, struct errbuf *why)
 {
     uint64_t total = 0; /* It stays 0 for a pipe. */
@@ -117,7 +119,7 @@ static FALLIBLE copy_all(struct copying *c, struct errbuf *why)
     while (len == STEP) {
         TRY(backup_reader_read(&c->source, c->data, STEP, &len, why));
         if (c->copied == 0) {
-            TRY(read_length(c->copy->source, slice_of(c->data, len), &c->needed, why));
+            TRY(read_length(c->copy->source, slice_of(c->data, len), &c->database_len, why));
         }
         uint64_t done = c->source.offset;
         c->has_digest = len % SECTOR == SHA256_LEN;
@@ -173,12 +175,13 @@ static FALLIBLE check_end(const struct copying *c, struct errbuf *why)
                       c->copy->source);
 }
 
-/* A missing digest is reported last, because its remedy is --skip-hash-check. */
+/* Checks the length, the digest and the content. A missing digest is reported last, so that --skip-hash-check is
+ * suggested only for a file that is otherwise usable. */
 static FALLIBLE check_copy(struct copying *c, struct errbuf *why)
 {
     const struct snapshot_copy *copy = c->copy;
     struct backup_snapshot_info info;
-    TRY(check_length(copy->source, c->copied, c->needed, why));
+    TRY(check_length(copy->source, c->copied, c->database_len, why));
     if (c->has_digest && !copy->skip_hash_check) {
         TRY(check_digest(c, why));
     }

@@ -1,3 +1,11 @@
+/* A compressed snapshot is a series of gzip members:
+ *
+ *   index pieces   empty members whose header field INDEX_ID holds up to PIECE_LEN bytes of the index
+ *   blocks         one member for each BLOCK_LEN bytes of the database
+ *
+ * The index consists of big-endian 64-bit numbers. Block n lies between numbers n + 1 and n + 2:
+ *
+ *   uncompressed size, offset of block 0, offset of block 1, ..., file size */
 #include "backup/gzip/compressed.h"
 
 #include "backup/gzip/reader.h"
@@ -7,13 +15,13 @@
 /* Larger blocks compress better, but a read of one page decompresses its whole block. */
 #define BLOCK_LEN ((size_t)64 << 10)
 #define CACHED_BLOCKS 256
-/* The index consists of big-endian numbers: the size of the content, the offset of each block, and the size of the
- * file. It is stored in pieces, because a gzip header has room for less than 64 KiB. */
+/* The index is stored in pieces, because a gzip header has room for less than 64 KiB. */
 #define NUMBER_LEN ((size_t)8)
 #define PIECE_LEN ((size_t)32 << 10)
 #define INDEX_ID "EI"
-#define CONVERTED_LEN_MAX ((size_t)1 << 30)
+#define RECOMPRESSED_LEN_MAX ((size_t)1 << 30)
 
+/* Returns the length of the index for `size` uncompressed bytes. */
 static uint64_t index_len(uint64_t size)
 {
     return (size / BLOCK_LEN + (size % BLOCK_LEN != 0) + 2) * NUMBER_LEN;
@@ -44,9 +52,10 @@ struct compression {
     struct backup_reader source;
     struct file *target;
     struct buf index;
-    struct buf bytes;
+    struct buf scratch;
 };
 
+/* Writes the blocks after the space for the index, and then the index at the start of the file. */
 static FALLIBLE write_all(struct compression *c, const atomic_bool *is_canceled, struct errbuf *why)
 {
     uint64_t size = 0;
@@ -56,25 +65,25 @@ static FALLIBLE write_all(struct compression *c, const atomic_bool *is_canceled,
         index_len(size) + (index_len(size) + PIECE_LEN - 1) / PIECE_LEN * GZIP_FIELD_OVERHEAD;
     append_number(&c->index, size);
     append_number(&c->index, offset);
-    for (uint64_t left = size; left > 0; left -= len) {
+    for (uint64_t remaining = size; remaining > 0; remaining -= len) {
         if (atomic_load(is_canceled)) {
             return errf(why, ERR_CLOSED, "%s: the compression was canceled", c->target->path);
         }
-        TRY(compress_block(&c->source, &c->bytes, &len, why));
-        if (len != MIN(left, BLOCK_LEN)) {
+        TRY(compress_block(&c->source, &c->scratch, &len, why));
+        if (len != MIN(remaining, BLOCK_LEN)) {
             return errf(why, ERR_IO, "%s has changed during its compression", c->source.file->path);
         }
-        TRY(file_pwrite(c->target, c->bytes.data, c->bytes.len, offset, why));
-        offset += c->bytes.len;
+        TRY(file_pwrite(c->target, c->scratch.data, c->scratch.len, offset, why));
+        offset += c->scratch.len;
         append_number(&c->index, offset);
-        buf_reset(&c->bytes);
+        buf_reset(&c->scratch);
     }
     for (struct slice rest = buf_slice(&c->index); rest.len > 0; rest = slice_skip(rest, len)) {
         len = MIN(rest.len, PIECE_LEN);
-        gzip_encode_field(INDEX_ID, slice_of(rest.data, len), &c->bytes);
+        gzip_encode_field(INDEX_ID, slice_of(rest.data, len), &c->scratch);
     }
-    ASSERT(c->bytes.len == get_be64(c->index.data + NUMBER_LEN));
-    return file_pwrite(c->target, c->bytes.data, c->bytes.len, 0, why);
+    ASSERT(c->scratch.len == get_be64(c->index.data + NUMBER_LEN));
+    return file_pwrite(c->target, c->scratch.data, c->scratch.len, 0, why);
 }
 
 FALLIBLE backup_compress(struct disk *disk, const char *source, const char *target,
@@ -89,7 +98,7 @@ FALLIBLE backup_compress(struct disk *disk, const char *source, const char *targ
     backup_reader_close(&c.source);
     file_close(&c.target);
     buf_fini(&c.index);
-    buf_fini(&c.bytes);
+    buf_fini(&c.scratch);
     return err;
 }
 
@@ -99,12 +108,12 @@ struct gunzip_file {
     struct file file;
     struct backup_reader source;
     struct buf index;
-    struct buf converted; /* the blocks of a source that has no index */
-    struct buf bytes;
+    struct buf recompressed; /* the blocks of a source that has no index */
+    struct buf scratch;
     struct cached_block {
         uint64_t number;
         struct buf content; /* empty: the slot is unused */
-    } cache[CACHED_BLOCKS];
+    } cache[CACHED_BLOCKS]; /* indexed by block number modulo CACHED_BLOCKS */
 };
 
 static FALLIBLE corrupt(const struct gunzip_file *f, struct errbuf *why)
@@ -113,11 +122,12 @@ static FALLIBLE corrupt(const struct gunzip_file *f, struct errbuf *why)
                 f->source.file->path);
 }
 
-/* Leaves the index empty if the file has none. It grows only by bytes that the file really has. */
+/* Reads the index, and checks its last number against the file size. Leaves it empty if the file has none. The
+ * buffer grows piece by piece, so a corrupt size cannot cause a large allocation. */
 static FALLIBLE read_index(struct gunzip_file *f, struct errbuf *why)
 {
     const size_t member_max = PIECE_LEN + GZIP_FIELD_OVERHEAD;
-    uint8_t *member = buf_reserve(&f->bytes, member_max);
+    uint8_t *member = buf_reserve(&f->scratch, member_max);
     uint64_t offset = 0;
     uint64_t size = 0;
     do {
@@ -135,20 +145,21 @@ static FALLIBLE read_index(struct gunzip_file *f, struct errbuf *why)
     return get_be64(f->index.data + f->index.len - NUMBER_LEN) == size ? ERR_OK : corrupt(f, why);
 }
 
-static FALLIBLE convert(struct gunzip_file *f, struct errbuf *why)
+/* Makes a gzip file without an index seekable: recompresses it into blocks in memory, and builds their index. */
+static FALLIBLE recompress_in_memory(struct gunzip_file *f, struct errbuf *why)
 {
     uint64_t size = 0;
     append_number(&f->index, 0);
     append_number(&f->index, 0);
     for (size_t len = BLOCK_LEN; len == BLOCK_LEN; size += len) {
-        if (f->converted.len > CONVERTED_LEN_MAX) {
+        if (f->recompressed.len > RECOMPRESSED_LEN_MAX) {
             return errf(why, ERR_TOO_LARGE,
                         "%s was compressed by another program, and is too large to be read in "
                         "place; decompress it first",
                         f->source.file->path);
         }
-        TRY(compress_block(&f->source, &f->converted, &len, why));
-        append_number(&f->index, f->converted.len);
+        TRY(compress_block(&f->source, &f->recompressed, &len, why));
+        append_number(&f->index, f->recompressed.len);
     }
     put_be64(f->index.data, size);
     return ERR_OK;
@@ -162,8 +173,8 @@ static void close_file(struct file *file)
     }
     backup_reader_close(&f->source);
     buf_fini(&f->index);
-    buf_fini(&f->converted);
-    buf_fini(&f->bytes);
+    buf_fini(&f->recompressed);
+    buf_fini(&f->scratch);
     mem_free(f);
 }
 
@@ -188,7 +199,7 @@ static enum err open_file(struct disk *disk, const char *path, unsigned flags, s
     enum err err = backup_reader_open(CONTAINER_OF(disk, struct backup_gunzip_disk, disk)->inner,
                                       path, &f->source, why);
     err = err == ERR_OK ? read_index(f, why) : err;
-    err = err == ERR_OK && f->index.len == 0 ? convert(f, why) : err;
+    err = err == ERR_OK && f->index.len == 0 ? recompress_in_memory(f, why) : err;
     if (err != ERR_OK) {
         close_file(&f->file);
         return err;
@@ -198,10 +209,11 @@ static enum err open_file(struct disk *disk, const char *path, unsigned flags, s
     return ERR_OK;
 }
 
+/* Decompresses block `number` into a slot of the cache. */
 static FALLIBLE load_block(struct gunzip_file *f, uint64_t number, struct cached_block *out,
                            struct errbuf *why)
 {
-    uint64_t left = get_be64(f->index.data) - number * BLOCK_LEN;
+    uint64_t remaining = get_be64(f->index.data) - number * BLOCK_LEN;
     uint64_t begin = get_be64(f->index.data + (number + 1) * NUMBER_LEN);
     uint64_t end = get_be64(f->index.data + (number + 2) * NUMBER_LEN);
     if (end <= begin || end - begin > 2 * BLOCK_LEN || end > INT64_MAX) {
@@ -209,11 +221,12 @@ static FALLIBLE load_block(struct gunzip_file *f, uint64_t number, struct cached
     }
     size_t len = (size_t)(end - begin);
     uint8_t *member =
-        f->converted.len > 0 ? f->converted.data + begin : buf_reserve(&f->bytes, len);
-    TRY(f->converted.len > 0 ? ERR_OK : file_pread(f->source.file, member, len, begin, &len, why));
+        f->recompressed.len > 0 ? f->recompressed.data + begin : buf_reserve(&f->scratch, len);
+    TRY(f->recompressed.len > 0 ? ERR_OK
+                                : file_pread(f->source.file, member, len, begin, &len, why));
     buf_reset(&out->content);
     if (gzip_decode(slice_of(member, len), BLOCK_LEN, &out->content) != ERR_OK ||
-        out->content.len != MIN(left, BLOCK_LEN)) {
+        out->content.len != MIN(remaining, BLOCK_LEN)) {
         buf_reset(&out->content);
         return corrupt(f, why);
     }

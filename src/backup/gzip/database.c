@@ -38,7 +38,8 @@ void backup_database_close(struct backup_database *database)
     bolt_close(&database->bolt);
 }
 
-/* Scans from the key in `next`, and leaves there the key to continue with. It is empty at the start and at the end. */
+/* Calls `fn` for about TRANSACTION_BYTES of rows, starting at the key in `next` (empty: the first). Sets `next` to
+ * the key to continue with, or empties it at the end of the bucket. */
 static FALLIBLE scan_part(struct backup_database *database, enum backend_bucket name,
                           struct buf *next, backup_item_fn *fn, void *ctx, struct errbuf *why)
 {
@@ -60,6 +61,7 @@ static FALLIBLE scan_part(struct backup_database *database, enum backend_bucket 
         TRY(fn(ctx, &item));
         bytes += item.key.len + item.value.len;
     }
+    /* Without progress in key order, the scan of a corrupt file would never end. */
     if (err == ERR_OK && slice_cmp(item.key, buf_slice(next)) <= 0) {
         return errf(why, ERR_CORRUPT, "%s: the database is corrupt: its keys are out of order",
                     database->path);

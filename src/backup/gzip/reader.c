@@ -31,8 +31,8 @@ FALLIBLE backup_reader_open(struct disk *disk, const char *path, struct backup_r
     return ERR_OK;
 }
 
-/* Leaves `ready` empty at the end of the file. A member's trailer follows its content, so the decompressor holds no
- * content back when a whole file has been consumed. */
+/* Refills `ready` with decompressed content, or leaves it empty at the end of the file. No final flush is needed: a
+ * gzip member's trailer follows its content, so all content is out once the input is consumed. */
 static FALLIBLE decompress(struct backup_reader *reader, struct errbuf *why)
 {
     buf_reset(&reader->output);
@@ -61,6 +61,7 @@ FALLIBLE backup_reader_read(struct backup_reader *reader, void *data, size_t len
     for (*n_out = 0; *n_out < len; *n_out += count) {
         uint8_t *target = (uint8_t *)data + *n_out;
         size_t wanted = len - *n_out;
+        /* An uncompressed file is read directly, once the bytes from backup_reader_open() are used up. */
         if (reader->ready.len == 0 && reader->gzip == NULL) {
             TRY(file_pread(reader->file, target, wanted, reader->offset, &count, why));
             reader->offset += count;

@@ -1,6 +1,8 @@
+/* Helpers for all parts of the backup service: reporting events, reading the clock, and recording failures. */
 #include "programs/backup_service/context.h"
 
-/* NTP slews the clock by far less between two readings. */
+/* If the wall clock moves this far against the monotonic one, it was stepped. NTP slews it by far less between two
+ * readings. */
 #define CLOCK_STEP_MS 2000
 
 void backup__report(struct backup *backup, struct backup_event event)
@@ -34,7 +36,7 @@ int64_t backup__now(struct backup *backup)
     return now;
 }
 
-void backup__trouble(struct backup *backup, enum backup_trouble kind, const char *why)
+void backup__set_trouble(struct backup *backup, enum backup_trouble kind, const char *why)
 {
     static const char *const recovery_messages[] = {
         [TROUBLE_CLUSTER] = "the cluster is responding again",

@@ -1,5 +1,14 @@
 /* What the parts of the backup service share: the options, the facts about the backup, and the events that they
- * report to control.c. No part calls another one, or control.c by name; tools/layers checks that. */
+ * report to control.c. No part calls another one, or control.c by name; tools/layers checks that.
+ *
+ * Terms:
+ *   timeline  one history of the cluster; a restore of the cluster starts a new one (backup/folder.h)
+ *   proof     a comparison of hashes, which shows that the cluster continues the recorded history (prover.c)
+ *   held      kept back until a proof succeeds, because a gRPC proxy can hide a reconnect to a restored cluster
+ *   audit     a periodic proof through a gRPC proxy
+ *   covered   the newest revision and time that the files can restore
+ *   trouble   a failure that is being retried; it is logged, and shown in status.json
+ *   hook      the upload command of --exec */
 #ifndef BACKUP_SERVICE_CONTEXT_H
 #define BACKUP_SERVICE_CONTEXT_H
 
@@ -20,7 +29,7 @@ enum backup_state {
     BACKUP_AUDITING,     /* The same, but only in order to prove what came through a proxy. */
     BACKUP_PROVING,      /* The watch is paused while the cluster is compared with the files. */
     BACKUP_RECORDING,    /* Changes go into files. */
-    BACKUP_EXPLAINING,   /* Changes are lost, and the service finds out why. There is no watch. */
+    BACKUP_EXPLAINING,   /* Changes are lost; prover.c finds the cause. There is no watch. */
     BACKUP_STATE_COUNT,
 };
 
@@ -120,9 +129,9 @@ struct backup {
     bool is_stopping;
     bool is_oversized;  /* see EVENT_OVERSIZED; until the next snapshot */
     bool is_auth_stale; /* see EVENT_AUTH_CHANGED; until the next snapshot */
-    /* The recorded changes can only be restored with a snapshot of at least this revision, which does not exist
-     * yet. 0: it exists. */
-    int64_t needed;
+    /* The recorded changes can only be restored with a snapshot of at least this revision, which does not exist yet.
+     * 0: no snapshot is missing. */
+    int64_t required_snapshot;
     /* The changes after this revision are lost, and no snapshot's label records that yet. 0: there is no such gap. */
     int64_t gap_after;
     struct backup_end end;    /* of the files that have been stored for status.timeline */
@@ -133,15 +142,15 @@ struct backup {
     struct backup_status status;
     char *troubles[TROUBLE_COUNT]; /* an error message, or NULL */
     uint64_t hook_failures;
-    uint64_t files_deleted;   /* by retention, thinning and --delete-sent */
-    size_t points_announced;  /* for deletion */
-    uint64_t inherited_bytes; /* The previous run kept this much under the same size budget. */
-    uint64_t database_bytes;  /* in the latest snapshot or download; 0: not known */
-    int64_t compact_revision; /* a lower bound of the cluster's */
-    int64_t filed_compaction; /* The files record a compaction at this revision. */
-    uint64_t restore_bytes;  /* This is the size of the newest snapshot and the changes after it. */
-    struct backup_auth auth; /* in the newest snapshot */
-    uint64_t snapshot_index; /* its Raft index */
+    uint64_t files_deleted;      /* by retention, thinning and --delete-sent */
+    size_t points_announced;     /* daily snapshots that are announced for deletion */
+    uint64_t inherited_bytes;    /* The previous run kept this much under the same size budget. */
+    uint64_t database_bytes;     /* in the latest snapshot or download; 0: not known */
+    int64_t compact_revision;    /* a lower bound of the cluster's */
+    int64_t recorded_compaction; /* the highest compact revision that the files record */
+    uint64_t restore_bytes;      /* the size of the newest snapshot and the changes after it */
+    struct backup_auth auth;     /* in the newest snapshot */
+    uint64_t snapshot_index;     /* its Raft index */
     /* The last snapshot of this timeline and this run whose `auth` differed from the previous one's; or zero. */
     struct changefile_point users_snapshot;
     bool is_proxied; /* An endpoint is a gRPC proxy. */
@@ -158,6 +167,6 @@ void backup__signal(struct backup *backup, enum backup_event_kind kind);
 /* Returns the wall clock in ms since 1970, and counts its steps. */
 int64_t backup__now(struct backup *backup);
 /* Notes that something fails and is retried; NULL: it works. Logs each change. */
-void backup__trouble(struct backup *backup, enum backup_trouble kind, const char *why);
+void backup__set_trouble(struct backup *backup, enum backup_trouble kind, const char *why);
 
 #endif

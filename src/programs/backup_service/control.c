@@ -9,6 +9,10 @@
  *   hook.c       runs --exec
  *   reporter.c   status.json and metrics
  *
+ * A restore of the cluster reuses revision numbers for other writes. So after each reconnect, a proof (a comparison of
+ * hashes) must show that the cluster continues the recorded history; otherwise a new timeline starts. A gRPC proxy
+ * hides reconnects, so through one, files are held in memory until a periodic proof, called an audit, has succeeded.
+ *
  * The states are those of enum backup_state. "Watching" is STARTING, RECONNECTING, AUDITING, PROVING or RECORDING.
  *
  *   from                 when                                                to
@@ -74,8 +78,8 @@ static bool is_in(const struct backup_service *service, unsigned states)
     return (states & (1u << service->backup.state)) != 0;
 }
 
-/* The prover's work belongs to the state that started it. */
-static void move(struct backup_service *service, enum backup_state state)
+/* Changes the state, and cancels the prover's work, which belongs to the old state. */
+static void set_state(struct backup_service *service, enum backup_state state)
 {
     ASSERT((next_states[service->backup.state] & (1u << state)) != 0);
     ASSERT(state == BACKUP_IDLE || service->phase <= PHASE_VERIFYING);
@@ -92,20 +96,22 @@ static bool is_proven(const struct backup *backup)
 
 /* ---- the directory --------------------------------------------------------------------------- */
 
+/* Starts a maintenance pass. It checks for lost files only while the recorded changes should be restorable. */
 static void begin_upkeep(struct backup_service *service)
 {
     const struct backup *backup = &service->backup;
-    bool has_chain = is_proven(backup) && backup->needed == 0;
+    bool has_chain = is_proven(backup) && backup->required_snapshot == 0;
     upkeep_begin(service->upkeep, has_chain ? recorder_stored(service->recorder) : 0,
                  hook_is_ready(service->hook_runner), hook_last_file(service->hook_runner));
 }
 
-/* The backup covers a point when a snapshot and change files lead there. */
+/* Advances status.covered to the pending point once that can be restored: its changes are on disk, and no snapshot
+ * is missing or has outdated users and roles. */
 static void update_coverage(struct backup_service *service)
 {
     struct backup *backup = &service->backup;
-    if (service->reached.revision != 0 && backup->needed == 0 && !backup->is_auth_stale &&
-        recorder_stored(service->recorder) >= service->reached.revision) {
+    if (service->reached.revision != 0 && backup->required_snapshot == 0 &&
+        !backup->is_auth_stale && recorder_stored(service->recorder) >= service->reached.revision) {
         backup->status.covered = service->reached;
         service->reached.revision = 0;
         if (!service->has_covered) {
@@ -115,7 +121,8 @@ static void update_coverage(struct backup_service *service)
     }
 }
 
-/* While a point is not covered, later ones are ignored: they move on as fast as files are written. */
+/* Makes the point pending, unless an earlier one still is. Always taking the newest could starve the coverage,
+ * because points can advance as fast as files are written. */
 static void on_reached(struct backup_service *service, const struct backup_event *event)
 {
     if (service->reached.revision == 0) {
@@ -124,6 +131,7 @@ static void on_reached(struct backup_service *service, const struct backup_event
     update_coverage(service);
 }
 
+/* Extends the known end of the file's timeline (backup/ends.h), and starts a maintenance pass. */
 static void on_file_stored(struct backup_service *service, const struct backup_event *event)
 {
     struct backup *backup = &service->backup;
@@ -164,12 +172,13 @@ static void on_upload_failed(struct backup_service *service, const struct backup
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
-/* The snapshot has all leases that are in files. */
+/* Forgets the leases whose TTLs are already in change files, because the new snapshot will contain them. */
 static void on_snapshot_begun(struct backup_service *service, const struct backup_event *event)
 {
     recorder_forget_leases(service->recorder);
 }
 
+/* Updates what the service knows about its newest snapshot, and clears the needs that this one satisfies. */
 static void adopt_snapshot(struct backup *backup, const struct backup_file *file,
                            const struct backup_snapshot_info *info)
 {
@@ -183,9 +192,10 @@ static void adopt_snapshot(struct backup *backup, const struct backup_file *file
     backup->auth = info->auth;
     backup->snapshot_index = info->index;
     backup->is_auth_stale = backup->is_oversized = false;
-    backup->filed_compaction = info->compact_revision;
+    backup->recorded_compaction = info->compact_revision;
     backup->restore_bytes = info->size;
-    backup->needed = file->last >= backup->needed ? 0 : backup->needed;
+    backup->required_snapshot =
+        file->last >= backup->required_snapshot ? 0 : backup->required_snapshot;
 }
 
 static void on_snapshot_stored(struct backup_service *service, const struct backup_event *event)
@@ -193,12 +203,13 @@ static void on_snapshot_stored(struct backup_service *service, const struct back
     struct backup *backup = &service->backup;
     if (event->file->timeline == backup->status.timeline) {
         adopt_snapshot(backup, event->file, event->info);
+        /* The gap is on record if the snapshot's label names it. */
         backup->gap_after = event->revision == backup->gap_after ? 0 : backup->gap_after;
     }
     on_file_stored(service, event);
-    bool is_urgent = backup->needed != 0 || backup->gap_after != 0;
-    snapshots_plan(service->snapshots, is_urgent ? 0 : backup->options.snapshot_ns);
-    if (backup->needed == 0 && !backup->is_stopping) {
+    bool is_urgent = backup->required_snapshot != 0 || backup->gap_after != 0;
+    snapshots_schedule(service->snapshots, is_urgent ? 0 : backup->options.snapshot_ns);
+    if (backup->required_snapshot == 0 && !backup->is_stopping) {
         snapshots_request_hash(service->snapshots, recorder_last(service->recorder));
     }
 }
@@ -211,26 +222,27 @@ static void on_hash_received(struct backup_service *service, const struct backup
 static void on_auth_changed(struct backup_service *service, const struct backup_event *event)
 {
     service->backup.is_auth_stale = true;
-    snapshots_plan(service->snapshots, 0);
+    snapshots_schedule(service->snapshots, 0);
 }
 
 static void on_snapshot_due(struct backup_service *service, const struct backup_event *event)
 {
-    snapshots_plan(service->snapshots, 0);
+    snapshots_schedule(service->snapshots, 0);
 }
 
 static void on_oversized(struct backup_service *service, const struct backup_event *event)
 {
     service->backup.is_oversized = true;
-    snapshots_plan(service->snapshots, 0);
+    snapshots_schedule(service->snapshots, 0);
 }
 
 /* ---- breaks in the history ------------------------------------------------------------------- */
 
-static void halt(struct backup_service *service)
+/* Enters BACKUP_IDLE, and sets recording to resume after the last received revision. */
+static void stop_recording(struct backup_service *service)
 {
     bool was_watching = is_in(service, WATCHING);
-    move(service, BACKUP_IDLE);
+    set_state(service, BACKUP_IDLE);
     recorder_stop(service->recorder);
     if (was_watching) {
         service->resume.from = recorder_last(service->recorder);
@@ -239,43 +251,46 @@ static void halt(struct backup_service *service)
     service->reached.revision = 0;
 }
 
-/* The timeline continues with a newer snapshot. */
+/* Continues the timeline after the changes following `revision` were compacted away: from the newest snapshot if
+ * that is past the gap, and otherwise from the cluster's current revision, with a new snapshot. */
 static void skip_gap(struct backup_service *service, int64_t revision)
 {
     struct backup *backup = &service->backup;
     int64_t snapshot = backup->status.snapshot.revision;
     backup->gap_after = revision;
-    move(service, BACKUP_IDLE);
+    set_state(service, BACKUP_IDLE);
     LOG_ERROR(backup->log,
               "the backup has a gap: the cluster compacted revisions before they were backed up; "
               "resuming from a newer snapshot",
               log_i64("first-missing-revision", revision + 1));
-    service->resume.from = backup->needed == 0 && snapshot > revision ? snapshot : 0;
+    service->resume.from = backup->required_snapshot == 0 && snapshot > revision ? snapshot : 0;
     if (service->resume.from == 0) {
         snapshots_cancel(service->snapshots);
     }
     follower_poll_now(service->follower);
 }
 
-/* The next poll starts a new timeline. */
-static void diverge(struct backup_service *service, const char *why)
+/* Stops recording, and makes the next poll start a new timeline. */
+static void abandon_timeline(struct backup_service *service, const char *why)
 {
-    halt(service);
+    stop_recording(service);
     snapshots_cancel(service->snapshots);
-    errf(&service->why_branch, ERR_INVALID, "%s", why);
-    service->resume.why_branch = service->why_branch.text;
+    errf(&service->new_timeline_reason, ERR_INVALID, "%s", why);
+    service->resume.new_timeline_reason = service->new_timeline_reason.text;
     follower_poll_now(service->follower);
 }
 
+/* Skips the gap if a newer snapshot exists. Otherwise the prover decides whether a compaction or a restore caused
+ * it. */
 static void on_changes_lost(struct backup_service *service, const struct backup_event *event)
 {
     const struct backup *backup = &service->backup;
-    halt(service);
+    stop_recording(service);
     int64_t revision = recorder_last(service->recorder);
-    if (backup->needed == 0 && backup->status.snapshot.revision > revision) {
+    if (backup->required_snapshot == 0 && backup->status.snapshot.revision > revision) {
         skip_gap(service, revision);
     } else {
-        move(service, BACKUP_EXPLAINING);
+        set_state(service, BACKUP_EXPLAINING);
         prover_explain(service->prover, revision);
     }
 }
@@ -287,47 +302,48 @@ static void on_gap(struct backup_service *service, const struct backup_event *ev
 
 static void on_diverged(struct backup_service *service, const struct backup_event *event)
 {
-    diverge(service, event->why);
+    abandon_timeline(service, event->why);
 }
 
 static void on_files_lost(struct backup_service *service, const struct backup_event *event)
 {
     struct backup *backup = &service->backup;
     if (backup->is_proxied) {
-        diverge(service, event->why); /* The held changes can no longer be proven. */
+        abandon_timeline(service, event->why); /* The held changes can no longer be proven. */
         return;
     }
     LOG_ERROR(backup->log, "the backup is incomplete; taking a snapshot to repair it",
               log_error(event->why));
-    backup->needed = event->revision;
-    /* Only a gap directly after a snapshot needs the label. */
+    backup->required_snapshot = event->revision;
+    /* Have the next snapshot's label record a gap after the newest snapshot. Only such a gap could be mistaken for
+     * expired change files. */
     backup->gap_after = backup->status.snapshot.revision;
-    snapshots_plan(service->snapshots, 0);
+    snapshots_schedule(service->snapshots, 0);
 }
 
 static void on_cluster_changed(struct backup_service *service, const struct backup_event *event)
 {
-    halt(service);
+    stop_recording(service);
     snapshots_cancel(service->snapshots);
 }
 
-/* The follower reports no poll until all endpoints agree. */
+/* Stops recording. It stays stopped until all endpoints agree on the cluster ID, because no poll is reported before. */
 static void on_other_cluster(struct backup_service *service, const struct backup_event *event)
 {
-    halt(service);
+    stop_recording(service);
     follower_note_cluster(service->follower, event->cluster_id);
 }
 
 /* ---- the watch and its proof ----------------------------------------------------------------- */
 
-/* A new watch causes a proof. */
+/* Replaces the watch. The creation of the new one starts a proof (on_watch_created). */
 static void restart_watch(struct backup_service *service, enum backup_state state)
 {
-    move(service, state);
+    set_state(service, state);
     recorder_restart_watch(service->recorder);
 }
 
-/* A restore starts with a new Raft term. */
+/* Forces a proof if the Raft term has changed, because a restore starts a new term. */
 static void on_term_seen(struct backup_service *service, const struct backup_event *event)
 {
     bool has_changed = event->term != 0 && service->term != 0 && event->term != service->term;
@@ -340,24 +356,27 @@ static void on_term_seen(struct backup_service *service, const struct backup_eve
 static void on_watch_ended(struct backup_service *service, const struct backup_event *event)
 {
     if (is_in(service, IN(PROVING) | IN(RECORDING))) {
-        move(service, BACKUP_RECONNECTING);
+        set_state(service, BACKUP_RECONNECTING);
     }
 }
 
+/* Enters BACKUP_RECORDING after a proof that took `proof_ns`: schedules the next audit, and releases the held change
+ * files and snapshot. */
 static void accept_cluster(struct backup_service *service, uint64_t proof_ns)
 {
     struct backup *backup = &service->backup;
     uint64_t pause_ns = AUDIT_PAUSE_FACTOR * proof_ns;
-    move(service, BACKUP_RECORDING);
+    set_state(service, BACKUP_RECORDING);
     service->proof_ended = loop_now(backup->loop);
     service->audit_due = service->proof_ended + MIN(pause_ns, AUDIT_PAUSE_MAX_NS);
     recorder_release(service->recorder); /* This can change the state again. */
-    /* The proof covers only keys. After a restore, the same auth revision may stand for other users. */
+    /* Take a new snapshot if the cluster has had users and may have been restored. The proof covers only keys, and
+     * after a restore the same auth revision may stand for other users. */
     if (service->may_be_restored && backup->auth.revision > 1) {
         backup->is_auth_stale = true;
-        snapshots_plan(service->snapshots, 0);
+        snapshots_schedule(service->snapshots, 0);
     }
-    backup__trouble(backup, TROUBLE_PROOF, NULL);
+    backup__set_trouble(backup, TROUBLE_PROOF, NULL);
     snapshots_resume(service->snapshots);
     follower_poll_now(service->follower);
     service->proven_term = service->term;
@@ -367,17 +386,19 @@ static void on_watch_created(struct backup_service *service, const struct backup
 {
     service->backup.connects++;
     service->term = event->term != 0 ? event->term : service->term;
+    /* A term above the last proven one suggests a leader change. Any other unplanned reconnect may be a restore. */
     service->may_be_restored = !is_in(service, IN(STARTING) | IN(AUDITING)) &&
                                (service->proven_term == 0 || service->term <= service->proven_term);
     if (is_in(service, IN(STARTING))) {
         accept_cluster(service, 0);
     } else {
-        move(service, BACKUP_PROVING);
+        set_state(service, BACKUP_PROVING);
         prover_begin(service->prover);
     }
 }
 
-/* The proof reads the directory, so it waits for the files that are being written. */
+/* Starts an attempt at the newest revision in the backup. Postpones it while files are being written, because the
+ * proof reads the directory. */
 static void on_proof_due(struct backup_service *service, const struct backup_event *event)
 {
     if (!recorder_is_idle(service->recorder) || snapshots_is_storing(service->snapshots)) {
@@ -390,6 +411,7 @@ static void on_proof_due(struct backup_service *service, const struct backup_eve
     prover_attempt(service->prover, last, revision);
 }
 
+/* Has the prover hash the backup: the files on disk, followed by the held ones. */
 static void on_cluster_hashed(struct backup_service *service, const struct backup_event *event)
 {
     struct buf held = {0};
@@ -403,14 +425,16 @@ static void on_proven(struct backup_service *service, const struct backup_event 
     accept_cluster(service, event->ns);
 }
 
-static void audit(struct backup_service *service)
+/* Restarts the watch to force a proof. Does nothing while the snapshot that a proof needs is missing. */
+static void start_audit(struct backup_service *service)
 {
-    /* A proof needs a snapshot. */
-    if (is_proven(&service->backup) && service->backup.needed == 0) {
+    if (is_proven(&service->backup) && service->backup.required_snapshot == 0) {
         restart_watch(service, BACKUP_AUDITING);
     }
 }
 
+/* Through a proxy, an audit is due after the pause if change files or a snapshot are held, or if the cluster is idle
+ * and has had no proof for AUDIT_IDLE_POLLS. */
 static bool is_audit_due(const struct backup_service *service)
 {
     const struct backup *backup = &service->backup;
@@ -445,7 +469,7 @@ static void start_timeline(struct backup_service *service, uint64_t cluster_id)
                  "starting a new backup timeline from a new snapshot; older timelines can still be "
                  "restored with --timeline",
                  log_str("timeline", id), log_hex("cluster-id", cluster_id),
-                 log_str("reason", service->resume.why_branch));
+                 log_str("reason", service->resume.new_timeline_reason));
         backup->timelines_started++;
     }
     status->cluster_id = cluster_id;
@@ -459,6 +483,8 @@ static void start_timeline(struct backup_service *service, uint64_t cluster_id)
     reporter_write(service->reporter);
 }
 
+/* Starts the watch at the resume position. Without one, starts at the cluster's `revision`, and requires a new
+ * snapshot. */
 static void start_recording(struct backup_service *service, int64_t revision)
 {
     struct backup *backup = &service->backup;
@@ -466,18 +492,20 @@ static void start_recording(struct backup_service *service, int64_t revision)
     bool is_continued = resume->from != 0;
     if (!is_continued) {
         *resume = (struct backup_resume){.from = revision};
-        backup->needed = revision;
+        backup->required_snapshot = revision;
     }
     service->has_covered = false;
     LOG_INFO(backup->log, "recording changes", log_i64("after-revision", resume->from));
-    move(service, is_continued ? BACKUP_RECONNECTING : BACKUP_STARTING);
+    set_state(service, is_continued ? BACKUP_RECONNECTING : BACKUP_STARTING);
     recorder_start(service->recorder, resume->from, resume->checksum);
-    bool is_urgent = backup->needed != 0 || backup->is_auth_stale || backup->gap_after != 0;
-    snapshots_plan(service->snapshots, is_urgent ? 0 : resume->wait_ns);
+    bool is_urgent =
+        backup->required_snapshot != 0 || backup->is_auth_stale || backup->gap_after != 0;
+    snapshots_schedule(service->snapshots, is_urgent ? 0 : resume->wait_ns);
 }
 
-/* Notices the restores that need no proof to be seen. */
-static void check_poll(struct backup_service *service, const struct backup_event *poll)
+/* Starts a new timeline if the poll alone shows a restore: the cluster ID has changed, or the revision has gone
+ * back. After a gap, even an equal revision counts, because the lost changes came after it. */
+static void check_for_restore(struct backup_service *service, const struct backup_event *poll)
 {
     uint64_t known = service->backup.status.cluster_id;
     struct errbuf why;
@@ -487,13 +515,13 @@ static void check_poll(struct backup_service *service, const struct backup_event
              "the cluster ID has changed: the backup so far is of cluster %" PRIx64
              ", but the endpoints now serve cluster %" PRIx64,
              known, poll->cluster_id);
-        diverge(service, why.text);
+        abandon_timeline(service, why.text);
     } else if (poll->revision < service->recorded_at_poll ||
                (is_after_gap && poll->revision == service->recorded_at_poll)) {
         errf(&why, ERR_INVALID,
              "the cluster was restored: its revision went back from %" PRId64 " to %" PRId64,
              service->recorded_at_poll, poll->revision);
-        diverge(service, why.text);
+        abandon_timeline(service, why.text);
     }
 }
 
@@ -503,34 +531,37 @@ static void on_poll_sent(struct backup_service *service, const struct backup_eve
     service->recorded_at_poll = MAX(last, service->backup.status.snapshot.revision);
 }
 
+/* Checks for a restore. Then, while recording, dates the received changes and runs the probes; while idle, starts
+ * recording. */
 static void on_polled(struct backup_service *service, const struct backup_event *event)
 {
     struct backup *backup = &service->backup;
-    if (service->resume.why_branch == NULL) {
-        check_poll(service, event);
+    if (service->resume.new_timeline_reason == NULL) {
+        check_for_restore(service, event);
     }
     on_term_seen(service, event);
-    if (service->resume.why_branch != NULL) {
+    if (service->resume.new_timeline_reason != NULL) {
         start_timeline(service, event->cluster_id);
     }
     backup->status.cluster_id = event->cluster_id;
     if (is_proven(backup)) {
-        recorder_compare(service->recorder, event->revision, (int64_t)(event->ns / NS_PER_MS) + 1);
+        recorder_on_poll(service->recorder, event->revision, (int64_t)(event->ns / NS_PER_MS) + 1);
         probes_poll(service->probes, event->revision, recorder_is_idle(service->recorder),
                     snapshots_is_busy(service->snapshots));
         if (is_audit_due(service)) {
-            audit(service);
+            start_audit(service);
         }
     } else if (is_in(service, IN(IDLE))) {
         start_recording(service, event->revision);
     }
 }
 
-/* A proxy can hide a restore from the watch's stream, so the next proof is not a routine one. */
+/* Forces a full reconnect and proof, also instead of a routine audit: the outage may be a restore, which a proxy can
+ * hide from the watch. */
 static void on_poll_failed(struct backup_service *service, const struct backup_event *event)
 {
     if (is_in(service, IN(AUDITING))) {
-        move(service, BACKUP_RECONNECTING);
+        set_state(service, BACKUP_RECONNECTING);
     } else if (is_proven(&service->backup)) {
         restart_watch(service, BACKUP_RECONNECTING);
     }
@@ -598,7 +629,7 @@ static void dispatch(struct backup *backup, const struct backup_event *event)
 
 static void on_stop_deadline(struct timer *timer)
 {
-    CONTAINER_OF(timer, struct backup_service, stop)->is_late = true;
+    CONTAINER_OF(timer, struct backup_service, stop)->is_out_of_time = true;
 }
 
 static bool is_phase_done(const struct backup_service *service)
@@ -608,12 +639,12 @@ static bool is_phase_done(const struct backup_service *service)
     case PHASE_RUNNING:
         return backup->is_stopping || service->has_failed;
     case PHASE_VERIFYING: /* If the proof fails, the next run records those changes again. */
-        return service->is_late || loop_now(backup->loop) >= service->verify_deadline ||
-               backup->needed != 0 || !recorder_is_holding(service->recorder);
+        return service->is_out_of_time || loop_now(backup->loop) >= service->verify_deadline ||
+               backup->required_snapshot != 0 || !recorder_is_holding(service->recorder);
     case PHASE_FLUSHING:
-        return service->is_late || recorder_is_idle(service->recorder);
+        return service->is_out_of_time || recorder_is_idle(service->recorder);
     case PHASE_UPLOADING: /* The next run uploads any remaining files. */
-        return service->is_late || !backup->status.has_hook ||
+        return service->is_out_of_time || !backup->status.has_hook ||
                (upkeep_is_idle(service->upkeep) && !hook_is_running(service->hook_runner) &&
                 !snapshots_is_storing(service->snapshots));
     case PHASE_ABORTING:
@@ -639,8 +670,8 @@ static void enter_next_phase(struct backup_service *service)
         timer_start(backup->loop, &service->stop, env_now_mono(backup->env) + STOP_NS);
         service->verify_deadline = loop_now(backup->loop) + STOP_NS / 2;
         break;
-    case PHASE_FLUSHING: /* Unlike halt(), this lets the last file extend the coverage. */
-        move(service, BACKUP_IDLE);
+    case PHASE_FLUSHING: /* Unlike stop_recording(), this lets the last file extend the coverage. */
+        set_state(service, BACKUP_IDLE);
         recorder_stop(service->recorder);
         break;
     case PHASE_UPLOADING:
@@ -649,7 +680,7 @@ static void enter_next_phase(struct backup_service *service)
                  recorder_stored(service->recorder), backup->options.path);
             control_fail(service, why.text);
         }
-        hook_hurry(service->hook_runner);
+        hook_skip_retry_pause(service->hook_runner);
         begin_upkeep(service);
         break;
     case PHASE_ABORTING:
@@ -692,7 +723,7 @@ void control_fail(struct backup_service *service, const char *message)
 
 void backup_service_stop(struct backup_service *service)
 {
-    service->is_late = service->backup.is_stopping;
+    service->is_out_of_time = service->backup.is_stopping;
     service->backup.is_stopping = true;
 }
 
@@ -703,7 +734,7 @@ bool backup_service_step(struct backup_service *service)
         enter_next_phase(service);
     }
     if (service->phase == PHASE_VERIFYING) {
-        audit(service);
+        start_audit(service);
     }
     return service->phase != PHASE_STOPPED;
 }

@@ -32,25 +32,26 @@ struct backup_service {
 
     /* Where recording continues in BACKUP_IDLE. */
     struct backup_resume resume;
-    struct errbuf why_branch; /* resume.why_branch may point here */
-    uint64_t inode;           /* of the directory */
+    struct errbuf new_timeline_reason; /* resume.new_timeline_reason may point here */
+    uint64_t inode;                    /* of the directory */
     int64_t recorded_at_poll; /* the newest recorded revision when the last poll was sent */
 
     /* Proofs. */
     uint64_t term;        /* of the last response; 0: not known */
     uint64_t proven_term; /* at the last proof; 0: there was none */
     bool may_be_restored; /* The current proof follows a reconnect without a higher term. */
-    mono_ns proof_ended;
-    mono_ns audit_due; /* No audit starts before this time. */
+    mono_ns proof_ended;  /* when the last proof succeeded */
+    mono_ns audit_due;    /* No audit starts before this time. */
 
-    /* Coverage. */
-    struct changefile_point reached; /* by the recorder, and not covered yet; revision 0: none */
-    bool has_covered;                /* since recording began, and status.json reports it */
+    /* Coverage: the recorder has received all changes up to `reached`. It becomes status.covered once they can be
+     * restored. */
+    struct changefile_point reached; /* revision 0: none is pending */
+    bool has_covered;                /* status.covered has advanced since recording began */
 
     /* Shutdown. */
     enum backup_phase phase;
     bool has_failed;
-    bool is_late; /* The shutdown waits no longer. */
+    bool is_out_of_time; /* the shutdown's deadline has passed, or a second signal came */
     mono_ns verify_deadline;
     struct timer stop;
 };

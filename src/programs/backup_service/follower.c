@@ -1,3 +1,10 @@
+/* Each poll reads the cluster's revision; requests go to the endpoints round-robin. A poll is reported as
+ * EVENT_POLLED only when two countdowns, which start at the number of endpoints, have reached 0:
+ *
+ *   id_confirmations_left  responses that must still show the same cluster ID; restarted when the ID changes
+ *   proxy_checks_left      MemberList responses that must still show whether an endpoint is a gRPC proxy
+ *
+ * Without the first, a snapshot of one cluster could be combined with the changes of another. */
 #include "programs/backup_service/follower.h"
 
 #include "client/client_rpc.h"
@@ -14,11 +21,11 @@ struct follower {
     struct timer poll;
     struct client_rpc *call;        /* NULL: no poll is in flight */
     struct client_rpc *proxy_check; /* the MemberList request; NULL: none is in flight */
-    size_t unchecked; /* This many endpoints must still show whether they are proxies. */
+    size_t proxy_checks_left;
     uint64_t polls;
     uint64_t cluster_id; /* of the last response */
     mono_ns sent;        /* when the last poll was sent */
-    size_t unconfirmed;  /* further responses must have that ID before it is believed */
+    size_t id_confirmations_left;
     bool has_changed_id; /* the cluster ID has changed at least once */
     bool has_connected;  /* the cluster has responded at least once */
 };
@@ -35,7 +42,7 @@ void follower_poll_now(struct follower *follower)
 
 static void check_for_proxy(struct follower *follower);
 
-/* A gRPC proxy responds to MemberList itself, with members that have no ID. */
+/* Detects a gRPC proxy, which responds to MemberList itself, with members that have no ID. */
 static void on_member_list(void *ctx, const struct client_result *result, void *reply)
 {
     struct follower *follower = ctx;
@@ -55,7 +62,7 @@ static void on_member_list(void *ctx, const struct client_result *result, void *
                  "file must be verified with a HashKV request; prefer the members' own endpoints");
         backup->is_proxied = true;
     }
-    if (follower->unchecked > 0 && --follower->unchecked > 0) {
+    if (follower->proxy_checks_left > 0 && --follower->proxy_checks_left > 0) {
         check_for_proxy(follower);
     } else {
         backup__signal(backup, EVENT_PROXY_CHECKED);
@@ -75,57 +82,59 @@ static void check_for_proxy(struct follower *follower)
 
 /* ---- the cluster's revision ------------------------------------------------------------------ */
 
-/* Requests go to the endpoints round-robin. At start, and after the cluster ID has changed, all of them must agree
- * on it: otherwise a snapshot of one cluster could be combined with the changes of another. */
+/* Counts a response toward the agreement on the cluster ID, or restarts the count if its ID differs. */
 void follower_note_cluster(struct follower *follower, uint64_t cluster_id)
 {
     struct backup *backup = follower->backup;
     if (follower->cluster_id != 0 && follower->cluster_id != cluster_id) {
         struct errbuf why;
-        bool is_repeated = follower->unconfirmed > 0 && follower->has_changed_id;
+        /* One change may be a restore. Another before all endpoints agree means that they serve different clusters. */
+        bool is_repeated = follower->id_confirmations_left > 0 && follower->has_changed_id;
         follower->has_changed_id = true;
-        follower->unconfirmed = client_endpoint_count(backup->client) - 1;
+        follower->id_confirmations_left = client_endpoint_count(backup->client) - 1;
         errf(&why, ERR_INVALID, "the endpoints belong to different clusters");
         if (is_repeated) {
-            backup__trouble(backup, TROUBLE_CLUSTER, why.text);
+            backup__set_trouble(backup, TROUBLE_CLUSTER, why.text);
         }
         backup__signal(backup, EVENT_CLUSTER_CHANGED);
-    } else if (follower->unconfirmed > 0) {
-        follower->unconfirmed--;
+    } else if (follower->id_confirmations_left > 0) {
+        follower->id_confirmations_left--;
     }
     follower->cluster_id = cluster_id;
 }
 
-static void refuse(struct follower *follower, const char *why)
+static void report_fatal(struct follower *follower, const char *why)
 {
     backup__report(follower->backup, (struct backup_event){.kind = EVENT_REFUSED, .why = why});
 }
 
+/* Stops the service if retrying cannot help: all endpoints are proxies with a namespace, or the first response is a
+ * rejection. Other failures are logged and retried. */
 static void on_failure(struct follower *follower, const struct client_result *result)
 {
     struct backup *backup = follower->backup;
     const char *connection = client_connection_error(backup->client);
     struct errbuf why;
     if (client_has_only_namespaces(backup->client)) {
-        refuse(follower,
-               "cannot back up through a gRPC proxy with --namespace, which hides changes: "
-               "use the members' own endpoints");
+        report_fatal(follower,
+                     "cannot back up through a gRPC proxy with --namespace, which hides changes: "
+                     "use the members' own endpoints");
         return;
     }
-    /* A limit is no sign of a restore. The proof after EVENT_POLL_FAILED would abandon a timeline whose first
-     * snapshot is still being downloaded. */
+    /* A rate limit is no sign of a restore, so do not report EVENT_POLL_FAILED. The proof that it forces would
+     * abandon a timeline whose first snapshot is still being downloaded. */
     if (slice_starts(slice_str(result->message), SLICE(CLIENT_LIMIT_ERROR))) {
-        backup__trouble(backup, TROUBLE_CLUSTER, result->message);
+        backup__set_trouble(backup, TROUBLE_CLUSTER, result->message);
         return;
     }
     if (result->status != GRPC_UNAVAILABLE && result->status != GRPC_DEADLINE_EXCEEDED &&
         !follower->has_connected) {
-        refuse(follower, result->error);
+        report_fatal(follower, result->error);
         return;
     }
     errf(&why, ERR_IO, "the cluster does not respond: %s",
          connection[0] == '\0' ? result->error : connection);
-    backup__trouble(backup, TROUBLE_CLUSTER, why.text);
+    backup__set_trouble(backup, TROUBLE_CLUSTER, why.text);
     backup__signal(backup, EVENT_POLL_FAILED);
 }
 
@@ -147,23 +156,24 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
     const Etcdserverpb__ResponseHeader *header = range->header;
     follower->has_connected = true;
     if (header == NULL || header->revision <= 0 || header->revision > REVISION_MAIN_MAX) {
-        backup__trouble(backup, TROUBLE_CLUSTER, "the cluster's response has no valid revision");
+        backup__set_trouble(backup, TROUBLE_CLUSTER,
+                            "the cluster's response has no valid revision");
         return;
     }
     follower_note_cluster(follower, header->cluster_id);
-    if (follower->unconfirmed > 0) {
+    if (follower->id_confirmations_left > 0) {
         if (!follower->has_changed_id) {
             timer_start(loop, &follower->poll, loop_now(loop) + FIRST_POLLS_NS);
         }
         return;
     }
-    backup__trouble(backup, TROUBLE_CLUSTER, NULL);
-    /* The check is repeated: an endpoint may have been down at the start. */
-    if (follower->unchecked > 0 ||
+    backup__set_trouble(backup, TROUBLE_CLUSTER, NULL);
+    /* Repeat the proxy check periodically, because an endpoint may have been down at the start. */
+    if (follower->proxy_checks_left > 0 ||
         (!backup->is_proxied && ++follower->polls % BACKUP_SLOW_POLLS == 0)) {
         check_for_proxy(follower);
     }
-    if (follower->unchecked > 0) {
+    if (follower->proxy_checks_left > 0) {
         return;
     }
     backup__report(backup, (struct backup_event){.kind = EVENT_POLLED,
@@ -197,8 +207,8 @@ struct follower *follower_new(struct backup *backup)
     struct follower *follower = NEW(struct follower);
     follower->backup = backup;
     follower->cluster_id = backup->status.cluster_id;
-    follower->unconfirmed = client_endpoint_count(backup->client);
-    follower->unchecked = follower->unconfirmed;
+    follower->id_confirmations_left = client_endpoint_count(backup->client);
+    follower->proxy_checks_left = follower->id_confirmations_left;
     timer_init(&follower->poll, on_poll);
     return follower;
 }

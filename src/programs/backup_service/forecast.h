@@ -7,7 +7,7 @@
 #include "backup/retention.h"
 
 struct forecast {
-    uint64_t minimum; /* bytes of the last states, which are never deleted */
+    uint64_t minimum; /* bytes of each recent timeline's newest snapshot and later changes */
     uint64_t
         needed; /* bytes once all retention periods are filled; UINT64_MAX: one of them has no end */
     int64_t full_in_ms; /* until the files exceed the limit; INT64_MAX: not within ten years */

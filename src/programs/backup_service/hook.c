@@ -11,11 +11,11 @@ struct hook_runner {
     struct backup_file file; /* of the last run */
     struct timer retry;
     struct timer deadline;
-    uint64_t pause_ns;
-    int group; /* the command's process group, while it runs */
+    uint64_t pause_ns; /* before the retry after the next failure */
+    int group;         /* the command's process group, while it runs */
     bool is_running;
-    bool is_terminated; /* it has got SIGTERM */
-    bool is_aborted;
+    bool is_terminated; /* the command was sent SIGTERM */
+    bool is_aborted;    /* by the shutdown: no further command runs */
 };
 
 /* Appends `text` quoted for a shell, as in 'it'\''s'. */
@@ -35,30 +35,31 @@ static void append_quoted(struct buf *out, const char *text)
 /* Expands {} to the file's path, and {name} to its name. */
 static void make_command(const char *pattern, const char *path, const char *name, struct buf *out)
 {
-    static const char path_mark[] = "{}";
-    static const char name_mark[] = "{name}";
+    static const char path_placeholder[] = "{}";
+    static const char name_placeholder[] = "{name}";
     while (*pattern != '\0') {
-        if (strncmp(pattern, path_mark, strlen(path_mark)) == 0) {
+        if (strncmp(pattern, path_placeholder, strlen(path_placeholder)) == 0) {
             append_quoted(out, path);
-            pattern += strlen(path_mark);
-        } else if (strncmp(pattern, name_mark, strlen(name_mark)) == 0) {
+            pattern += strlen(path_placeholder);
+        } else if (strncmp(pattern, name_placeholder, strlen(name_placeholder)) == 0) {
             append_quoted(out, name);
-            pattern += strlen(name_mark);
+            pattern += strlen(name_placeholder);
         } else {
             buf_append_byte(out, (uint8_t)*pattern++);
         }
     }
 }
 
+/* Requests a maintenance pass, which offers the next file to upload again. */
 static void on_retry(struct timer *timer)
 {
     backup__signal(CONTAINER_OF(timer, struct hook_runner, retry)->backup, EVENT_UPKEEP_DUE);
 }
 
-static void failed(struct hook_runner *runner, const char *why)
+static void schedule_retry(struct hook_runner *runner, const char *why)
 {
     struct loop *loop = runner->backup->loop;
-    backup__trouble(runner->backup, TROUBLE_HOOK, why);
+    backup__set_trouble(runner->backup, TROUBLE_HOOK, why);
     runner->backup->hook_failures++;
     timer_start(loop, &runner->retry, loop_now(loop) + runner->pause_ns);
     uint64_t max = PAUSE_MAX_POLLS * runner->backup->poll_ns;
@@ -66,6 +67,7 @@ static void failed(struct hook_runner *runner, const char *why)
     backup__signal(runner->backup, EVENT_UPLOAD_FAILED);
 }
 
+/* Sends SIGTERM to the command's process group, and SIGKILL when it fires again after KILL_AFTER_NS. */
 static void on_deadline(struct timer *timer)
 {
     struct hook_runner *runner = CONTAINER_OF(timer, struct hook_runner, deadline);
@@ -77,6 +79,7 @@ static void on_deadline(struct timer *timer)
     }
 }
 
+/* Records the file as uploaded if the command succeeded, and otherwise schedules a retry. */
 static void on_command_exit(void *arg, int status, int signum)
 {
     struct hook_runner *runner = arg;
@@ -99,11 +102,11 @@ static void on_command_exit(void *arg, int status, int signum)
         }
         errf(&why, ERR_IO, "the command of --exec failed for revision %lld: %s",
              (long long)runner->file.last, how);
-        failed(runner, why.text);
+        schedule_retry(runner, why.text);
         return;
     }
     runner->pause_ns = backup->poll_ns;
-    backup__trouble(backup, TROUBLE_HOOK, NULL);
+    backup__set_trouble(backup, TROUBLE_HOOK, NULL);
     uploads_add(&backup->status.uploads, &runner->file);
     backup->status.unsent -= backup->status.unsent > 0;
     if (runner->file.is_snapshot) {
@@ -143,7 +146,7 @@ void hook_offer(struct hook_runner *runner, const struct backup_file *file)
     if (backup->options.terminal->run(backup->options.terminal->ctx, backup->env, &process, &why) !=
         ERR_OK) {
         runner->is_running = false;
-        failed(runner, why.text);
+        schedule_retry(runner, why.text);
     } else {
         timer_start(backup->loop, &runner->deadline,
                     loop_now(backup->loop) + backup->options.hook_timeout_ns +
@@ -163,7 +166,7 @@ const struct backup_file *hook_last_file(const struct hook_runner *runner)
     return &runner->file;
 }
 
-void hook_hurry(struct hook_runner *runner)
+void hook_skip_retry_pause(struct hook_runner *runner)
 {
     timer_stop(runner->backup->loop, &runner->retry);
 }

@@ -14,7 +14,7 @@ bool hook_is_running(const struct hook_runner *runner);
 /* Returns the file that the command got last, without its name; it is zeroed before the first one. */
 const struct backup_file *hook_last_file(const struct hook_runner *runner);
 /* Ends the pause after a failure. */
-void hook_hurry(struct hook_runner *runner);
+void hook_skip_retry_pause(struct hook_runner *runner);
 /* Terminates the command, and runs no further one. hook_is_running() is true until it has exited. */
 void hook_abort(struct hook_runner *runner);
 

@@ -11,7 +11,7 @@
  * next uses its lease. */
 #define KNOWN_MAX 100000
 
-/* Each lease is on exactly one list of struct leases. */
+/* Each lease is on exactly one list of struct leases: queued -> in_flight -> resolved -> known. */
 struct seen_lease {
     struct map_node node;
     struct list link;
@@ -52,15 +52,15 @@ static void forget_all(struct leases *leases, struct list *list)
     }
 }
 
-static void move(struct seen_lease *lease, struct list *list)
+static void move_to_list(struct seen_lease *lease, struct list *list)
 {
     list_del(&lease->link);
     list_add_tail(list, &lease->link);
 }
 
-static void settle(struct seen_lease *lease)
+static void mark_known(struct seen_lease *lease)
 {
-    move(lease, &lease->leases->known);
+    move_to_list(lease, &lease->leases->known);
     lease->leases->known_count++;
 }
 
@@ -76,13 +76,13 @@ static void on_ttl_response(void *ctx, const struct client_result *result, void 
     if (result->status != GRPC_OK) {
         struct list failed;
         list_init(&failed);
-        move(lease, &failed);
+        move_to_list(lease, &failed);
         forget_all(leases, &failed); /* requested again when the lease is next seen */
     } else if (response->grantedttl > 0) {
         lease->ttl_s = response->grantedttl;
-        move(lease, &leases->resolved);
+        move_to_list(lease, &leases->resolved);
     } else {
-        settle(lease); /* the lease has expired, and its keys are deleted */
+        mark_known(lease); /* the lease has expired, and its keys are deleted */
     }
     send_requests(leases);
 }
@@ -95,7 +95,7 @@ static void send_requests(struct leases *leases)
         Etcdserverpb__LeaseTimeToLiveRequest request =
             ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
         request.id = lease->id;
-        move(lease, &leases->in_flight);
+        move_to_list(lease, &leases->in_flight);
         leases->in_flight_count++;
         lease->call =
             client_rpc_start(backup->client, METHOD_LEASE_TIME_TO_LIVE, &request,
@@ -103,7 +103,7 @@ static void send_requests(struct leases *leases)
     }
 }
 
-void leases_see(struct leases *leases, int64_t id)
+void leases_track(struct leases *leases, int64_t id)
 {
     if (id == 0 || map_find(&leases->seen, hash_id(id), has_id, &id) != NULL) {
         return;
@@ -129,7 +129,7 @@ void leases_write(struct leases *leases, struct changefile_writer *writer)
     while (!list_empty(&leases->resolved)) {
         struct seen_lease *lease = CONTAINER_OF(leases->resolved.next, struct seen_lease, link);
         changefile_writer_lease(writer, lease->id, lease->ttl_s);
-        settle(lease);
+        mark_known(lease);
     }
 }
 

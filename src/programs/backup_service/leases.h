@@ -8,7 +8,7 @@
 struct leases *leases_new(struct backup *backup);
 void leases_free(struct leases **leases); /* safe on NULL */
 /* Notes the lease of a recorded key, and requests its TTL if the lease is new. ID 0 is ignored. */
-void leases_see(struct leases *leases, int64_t id);
+void leases_track(struct leases *leases, int64_t id);
 /* Returns true if no request for a TTL is in flight. */
 bool leases_are_resolved(const struct leases *leases);
 /* Writes the TTLs that have arrived since the last file. */

@@ -20,14 +20,14 @@ struct probes {
     uint64_t read_connects; /* backup->connects when the search began */
     int64_t low;
     int64_t high;
-    int64_t tried;
+    int64_t tried; /* the revision of the read in flight */
 
-    struct client_rpc *status;
-    int64_t idle_revision; /* The cluster had this revision at the previous slow poll. */
+    struct client_rpc *status; /* the Status request of probe_size(); NULL: none is in flight */
+    int64_t idle_revision;     /* the cluster's revision BACKUP_SLOW_POLLS polls ago */
 
     struct client_call auth;
     bool is_auth_in_flight;
-    bool has_no_auth_status;
+    bool has_no_auth_status; /* the server does not implement AuthStatus */
 
     struct tls *tls;
     struct http_client *http;
@@ -48,7 +48,8 @@ static void on_read(void *ctx, const struct client_result *result, void *)
     struct backup *backup = probes->backup;
     bool is_compacted = strstr(result->error, "has been compacted") != NULL;
     probes->read = NULL;
-    /* The poll of the revision reports a cluster that fails, and the next poll searches again. */
+    /* Abandon the search after an error or a reconnect. The next poll starts it again, and follower.c reports a
+     * failing cluster. */
     if ((result->status != GRPC_OK && !is_compacted) || backup->is_stopping ||
         !backup->is_proven(backup) || probes->read_connects != backup->connects) {
         return;
@@ -76,6 +77,7 @@ static void try_read(struct probes *probes, int64_t revision)
                                     loop_now(backup->loop) + BACKUP_RESPONSE_NS, on_read, probes);
 }
 
+/* Starts the search at the known compact revision, so that one read suffices if nothing was compacted since. */
 static void probe_compaction(struct probes *probes, int64_t revision)
 {
     const struct backup *backup = probes->backup;
@@ -96,9 +98,10 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     struct backup *backup = probes->backup;
     const Etcdserverpb__StatusResponse *status = reply;
     probes->status = NULL;
-    /* The poll of the revision reports a cluster that fails, and the next slow poll tries again. */
+    /* Request a snapshot if a restore would be far larger than the cluster's database. Errors are ignored: a later
+     * poll tries again. */
     if (result->status == GRPC_OK && status->dbsizeinuse > 0 && !backup->is_stopping &&
-        backup->compact_revision > backup->filed_compaction &&
+        backup->compact_revision > backup->recorded_compaction &&
         backup->restore_bytes > 2 * (uint64_t)status->dbsizeinuse + OVERSIZE_SLACK_BYTES) {
         LOG_INFO(backup->log, "taking a new backup snapshot after a compaction, so that a "
                               "restore does not bring back the compacted history");
@@ -106,12 +109,14 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     }
 }
 
-/* A compaction after the last write is only in status.json, which is not uploaded. */
+/* Requests the database size if no uploaded file records the latest compaction. A compaction after the last write is
+ * only in status.json, which is not uploaded, so a restore from the off-site copy would bring back the compacted
+ * history. */
 static void probe_size(struct probes *probes)
 {
     struct backup *backup = probes->backup;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    if (backup->status.has_hook && backup->compact_revision > backup->filed_compaction &&
+    if (backup->status.has_hook && backup->compact_revision > backup->recorded_compaction &&
         probes->status == NULL && !backup->is_oversized) {
         probes->status =
             client_rpc_start(backup->client, METHOD_STATUS, &request,
@@ -130,6 +135,7 @@ static bool is_same_auth(const struct backup_auth *known,
             (known->revision <= 1 && now->authrevision <= 1));
 }
 
+/* Requests a snapshot if users or roles differ from the newest one's. Change files do not contain them. */
 static void on_auth(struct client_call *call, const struct client_result *result,
                     struct slice reply)
 {
@@ -150,10 +156,11 @@ static void on_auth(struct client_call *call, const struct client_result *result
         errf(&why, ERR_IO,
              "the backup service cannot check whether users or roles have changed: %s",
              result->status == GRPC_OK ? "invalid response" : result->error);
-        backup__trouble(backup, TROUBLE_AUTH, why.text);
+        backup__set_trouble(backup, TROUBLE_AUTH, why.text);
     } else {
-        backup__trouble(backup, TROUBLE_AUTH, NULL);
-        if (!is_same_auth(&backup->auth, status) && !backup->is_stopping && backup->needed == 0) {
+        backup__set_trouble(backup, TROUBLE_AUTH, NULL);
+        if (!is_same_auth(&backup->auth, status) && !backup->is_stopping &&
+            backup->required_snapshot == 0) {
             LOG_INFO(backup->log, "taking a new backup snapshot to capture changed users or roles");
             backup__signal(backup, EVENT_AUTH_CHANGED);
         }
@@ -165,7 +172,7 @@ static void probe_auth(struct probes *probes)
 {
     struct backup *backup = probes->backup;
     if (probes->is_auth_in_flight || probes->has_no_auth_status || backup->is_auth_stale ||
-        backup->needed != 0) {
+        backup->required_snapshot != 0) {
         return;
     }
     probes->auth = (struct client_call){CLIENT_CALL_OF(METHOD_AUTH_STATUS),
@@ -177,7 +184,8 @@ static void probe_auth(struct probes *probes)
 
 /* ---- the v2 API ------------------------------------------------------------------------------ */
 
-/* The root directory lists "nodes" only if it has keys. Status 401 means that v2 users exist. */
+/* Warns if the cluster has v2 keys, which the backup omits. The root directory lists "nodes" only if it has keys,
+ * and status 401 means that v2 users exist. */
 static void on_v2(struct http_fetch *, const struct http_fetch_response *response, void *ctx)
 {
     struct probes *probes = ctx;

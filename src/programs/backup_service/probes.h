@@ -7,7 +7,7 @@
 struct probes *probes_new(struct backup *backup);
 /* The client must have been freed, because it holds the calls. Safe on NULL. */
 void probes_free(struct probes **probes);
-/* Called after each poll of a proven cluster, with its revision. */
+/* Called after each poll while changes are being recorded, with its revision. */
 void probes_poll(struct probes *probes, int64_t revision, bool is_recorder_idle,
                  bool is_snapshot_busy);
 

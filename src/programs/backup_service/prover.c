@@ -1,4 +1,6 @@
-/* The cluster returns HashKV of the newest recorded revision, and the same hash is computed from the newest snapshot
+/* A proof shows that the cluster continues the recorded history, and was not restored to another one.
+ *
+ * The cluster returns HashKV of the newest recorded revision, and the same hash is computed from the newest snapshot
  * and the change files after it. The hash covers every live key, so equal hashes mean equal states, however the
  * cluster got there. Revision numbers, the cluster ID and the Raft term all survive some restores and prove nothing.
  *
@@ -7,7 +9,15 @@
  * cluster's keys at that revision and compares them with the live keys in the files.
  *
  * The proof starts after the watch was created and while it is paused, so it applies to that watch's cluster.
- * It includes the change files that the recorder holds in memory. */
+ * It includes the change files that the recorder holds in memory.
+ *
+ * The steps of an attempt; control.c responds to each event by calling the next one:
+ *   1. on_step() reports EVENT_PROOF_DUE.
+ *   2. prover_attempt() reads at the last recorded revision, to check that the cluster still has it.
+ *   3. on_revision() requests HashKV, or start_key_scan() sums the keys. Then EVENT_CLUSTER_HASHED is reported.
+ *   4. prover_hash_files() computes the same value from the files, in a job, and on_hashed() reports the result.
+ *
+ * In BACKUP_EXPLAINING, on_step() instead requests the cluster's status, to tell a restore from a compaction. */
 #include "programs/backup_service/prover.h"
 
 #include "backup/rows.h"
@@ -31,7 +41,7 @@ struct prover {
     struct backup *backup;
     struct timer step;
     struct client_rpc *call;
-    int64_t revision;
+    int64_t revision; /* to compare at; in BACKUP_EXPLAINING, the last one before the loss */
     struct range_pager pager; /* of the scan */
     mono_ns began;            /* The current attempt started at this time. */
     /* The job owns the following while is_hashing. */
@@ -42,9 +52,9 @@ struct prover {
     uint64_t seed;
     struct buf held; /* These change files follow the revision `on_disk`. */
     int64_t on_disk;
-    struct changefile_hash want;
-    bool is_scanned; /* `want_sum` replaces `want` */
-    uint64_t want_sum;
+    struct changefile_hash cluster_hash; /* the cluster's HashKV */
+    bool is_scanned;      /* the keys were scanned, so `cluster_sum` is compared instead */
+    uint64_t cluster_sum; /* the sum of the hashes of the cluster's live keys */
     bool is_equal;
     enum err err;
     struct errbuf why;
@@ -60,13 +70,13 @@ static void retry(struct prover *prover, const char *cause)
 {
     struct errbuf why;
     errf(&why, ERR_IO, "cannot verify that the cluster's history matches the backup: %s", cause);
-    backup__trouble(prover->backup, TROUBLE_PROOF, why.text);
+    backup__set_trouble(prover->backup, TROUBLE_PROOF, why.text);
     step_after(prover, prover->backup->poll_ns);
 }
 
 /* Returns false if the call failed, which schedules a retry, or if another cluster responded. */
-static bool is_usable(struct prover *prover, const struct client_result *result,
-                      const Etcdserverpb__ResponseHeader *header)
+static bool check_response(struct prover *prover, const struct client_result *result,
+                           const Etcdserverpb__ResponseHeader *header)
 {
     if (result->status != GRPC_OK) {
         retry(prover, result->error);
@@ -89,28 +99,29 @@ static bool has_error(const struct client_result *result, const char *text)
     return result->status != GRPC_OK && strstr(result->error, text) != NULL;
 }
 
-static void confirm(struct prover *prover)
+static void report_proven(struct prover *prover)
 {
     uint64_t ns = loop_now(prover->backup->loop) - prover->began;
     backup__report(prover->backup, (struct backup_event){.kind = EVENT_PROVEN, .ns = ns});
 }
 
-static void reject(struct prover *prover, const char *why)
+static void report_diverged(struct prover *prover, const char *why)
 {
     backup__report(prover->backup, (struct backup_event){.kind = EVENT_DIVERGED, .why = why});
 }
 
-static void scan(struct prover *prover);
+static void start_key_scan(struct prover *prover);
 
 /* ---- the hash of the files ------------------------------------------------------------------- */
 
-/* Returns ERR_COMPACTED if the snapshot lacks rows that the cluster's hash covers. */
+/* Computes the hash or the sum from the backup, and sets is_equal. Returns ERR_COMPACTED if the snapshot lacks rows
+ * that the cluster's hash covers. */
 static FALLIBLE hash_files(struct prover *prover, struct backup_folder *folder)
 {
-    const struct changefile_hash *want = &prover->want;
+    const struct changefile_hash *cluster_hash = &prover->cluster_hash;
     struct backup_snapshot_info info;
     struct backup_chain chain;
-    struct backup_hash got;
+    struct backup_hash files_hash;
     uint64_t sum = 0;
     backup_folder_select(folder, prover->timeline);
     TRY(backup_chain_to(folder, prover->on_disk, &chain, &prover->why));
@@ -121,16 +132,17 @@ static FALLIBLE hash_files(struct prover *prover, struct backup_folder *folder)
                                      .tail = buf_slice(&prover->held),
                                      .seed = prover->seed};
     if (prover->is_scanned) {
-        TRY(backup_rows_sum_live(&rows, want->revision, &sum, &prover->why));
-        prover->is_equal = sum == prover->want_sum;
+        TRY(backup_rows_sum_live(&rows, cluster_hash->revision, &sum, &prover->why));
+        prover->is_equal = sum == prover->cluster_sum;
         return ERR_OK;
     }
     TRY(backup_snapshot_read_info(rows.disk, rows.database, &info, &prover->why));
-    if (info.compact_revision > 0 && info.compact_revision > want->compact_revision) {
+    if (info.compact_revision > 0 && info.compact_revision > cluster_hash->compact_revision) {
         return ERR_COMPACTED;
     }
-    TRY(backup_rows_hash(&rows, want->revision, want->compact_revision, &got, &prover->why));
-    prover->is_equal = backup_hash_matches(&got, want->hash);
+    TRY(backup_rows_hash(&rows, cluster_hash->revision, cluster_hash->compact_revision, &files_hash,
+                         &prover->why));
+    prover->is_equal = backup_hash_matches(&files_hash, cluster_hash->hash);
     return ERR_OK;
 }
 
@@ -157,25 +169,25 @@ static void on_hashed(struct job *job)
         return;
     }
     if (prover->err == ERR_COMPACTED) {
-        scan(prover);
+        start_key_scan(prover);
     } else if (prover->err != ERR_OK) {
         errf(&why, ERR_IO,
              "cannot check that the cluster's revisions match those in the backup: %s",
              prover->why.text);
-        reject(prover, why.text);
+        report_diverged(prover, why.text);
     } else if (!prover->is_equal) {
         errf(&why, ERR_INVALID,
              "the cluster was restored or rebuilt: the content of its revision %" PRId64
              " differs from the backup",
              prover->revision);
-        reject(prover, why.text);
+        report_diverged(prover, why.text);
     } else {
-        if (!backup->is_proxied) { /* Through a proxy, every file has a proof. */
+        if (!backup->is_proxied) { /* through a proxy, this would be logged for every file */
             LOG_INFO(backup->log,
                      "verified that the cluster's history matches the backup; continuing",
                      log_i64("revision", prover->revision));
         }
-        confirm(prover);
+        report_proven(prover);
     }
 }
 
@@ -185,7 +197,7 @@ void prover_hash_files(struct prover *prover, int64_t on_disk, struct buf *held)
     prover->held = *held;
     *held = (struct buf){0};
     prover->on_disk = on_disk;
-    prover->want.revision = prover->revision;
+    prover->cluster_hash.revision = prover->revision;
     prover->timeline = prover->backup->status.timeline;
     prover->is_hashing = true;
     prover->is_obsolete = false;
@@ -206,8 +218,8 @@ static void on_page(void *ctx, const struct client_result *result, void *reply)
         read_page(prover);
         return;
     }
-    /* If the revision was compacted in the meantime, the retry detects that. */
-    if (!is_usable(prover, result, range == NULL ? NULL : range->header)) {
+    /* Any error starts a new attempt, which also detects a compaction of the revision. */
+    if (!check_response(prover, result, range == NULL ? NULL : range->header)) {
         return;
     }
     for (size_t i = 0; i < range->n_kvs; i++) {
@@ -220,7 +232,7 @@ static void on_page(void *ctx, const struct client_result *result, void *reply)
                                    .lease = kv->lease};
         buf_reset(&bytes);
         kv_row_encode(&row, &bytes);
-        prover->want_sum += hash64(prover->seed, buf_slice(&bytes));
+        prover->cluster_sum += hash64(prover->seed, buf_slice(&bytes));
     }
     buf_fini(&bytes);
     range_pager_advance(&prover->pager, range);
@@ -239,10 +251,11 @@ static void read_page(struct prover *prover)
                                     loop_now(backup->loop) + PAGE_NS, on_page, prover);
 }
 
-static void scan(struct prover *prover)
+/* Reads all keys at prover->revision, page by page, and sums their hashes. */
+static void start_key_scan(struct prover *prover)
 {
     prover->is_scanned = true;
-    prover->want_sum = 0;
+    prover->cluster_sum = 0;
     range_pager_fini(&prover->pager);
     range_pager_init(&prover->pager, SLICE_EMPTY, SLICE("\0"), prover->revision);
     prover->pager.limit_max = SCAN_PAGE_KEYS_MAX;
@@ -257,14 +270,15 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
     const Etcdserverpb__HashKVResponse *response = reply;
     prover->call = NULL;
     if (result->status == GRPC_UNIMPLEMENTED || has_error(result, "has been compacted")) {
-        scan(prover);
-    } else if (!is_usable(prover, result, response == NULL ? NULL : response->header)) {
+        start_key_scan(prover);
+    } else if (!check_response(prover, result, response == NULL ? NULL : response->header)) {
         return;
-    } else if (prover->want.revision == 0 && response->header->revision != prover->revision) {
+    } else if (prover->cluster_hash.revision == 0 &&
+               response->header->revision != prover->revision) {
         step_after(prover, WAIT_NS); /* the member lags, or a write came in between */
     } else {
-        prover->want.compact_revision = response->compact_revision;
-        prover->want.hash = response->hash;
+        prover->cluster_hash.compact_revision = response->compact_revision;
+        prover->cluster_hash.hash = response->hash;
         backup__signal(prover->backup, EVENT_CLUSTER_HASHED);
     }
 }
@@ -281,16 +295,17 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
         return;
     }
     bool is_future = has_error(result, "future revision");
-    if (!is_future && !is_usable(prover, result, range == NULL ? NULL : range->header)) {
+    if (!is_future && !check_response(prover, result, range == NULL ? NULL : range->header)) {
         return;
     }
     if (is_future || range->header->revision < prover->revision) {
-        reject(prover, "the cluster was restored: its revision went back");
+        report_diverged(prover, "the cluster was restored: its revision went back");
         return;
     }
-    /* An idle cluster is often compacted at its current revision, which etcd 3.5 hashes only as revision 0. */
+    /* Request the current revision as 0: an idle cluster is often compacted there, and etcd 3.5 then hashes it only
+     * as revision 0. on_hash() checks that the response is for the right revision. */
     request.revision = range->header->revision == prover->revision ? 0 : prover->revision;
-    prover->want.revision = request.revision;
+    prover->cluster_hash.revision = request.revision;
     prover->call = client_rpc_start(backup->client, METHOD_HASH_KV, &request,
                                     loop_now(backup->loop) + HASH_NS, on_hash, prover);
 }
@@ -309,13 +324,13 @@ void prover_attempt(struct prover *prover, int64_t last, int64_t revision)
     prover->revision = revision;
     prover->began = loop_now(backup->loop);
     if (prover->revision == 1) {
-        confirm(prover); /* Every history begins with the empty store. */
+        report_proven(prover); /* Every history begins with the empty store. */
         return;
     }
     request.key = pb_binary(SLICE("\0"));
     request.count_only = true;
-    /* If the last recorded change is compacted, a snapshot after it may be from the other side of a gap. Filling that
-     * gap from the watch could join two histories. */
+    /* Read at the last recorded change, not at `revision`, so that its compaction is noticed. A snapshot after it
+     * may then be from the other side of a gap, and filling that gap from the watch could join two histories. */
     request.revision = last;
     prover->seed = env_random_u64(backup->env);
     prover->is_scanned = false;
@@ -341,11 +356,12 @@ static void on_status(void *ctx, const struct client_result *result, void *reply
     const Etcdserverpb__StatusResponse *status = reply;
     prover->call = NULL;
     if (result->status != GRPC_UNIMPLEMENTED &&
-        !is_usable(prover, result, status == NULL ? NULL : status->header)) {
+        !check_response(prover, result, status == NULL ? NULL : status->header)) {
         return;
     }
     if (status != NULL && was_restored(prover->backup, status)) {
-        reject(prover, "the cluster was restored: its Raft log is shorter than its history");
+        report_diverged(prover,
+                        "the cluster was restored: its Raft log is shorter than its history");
     } else {
         backup__report(prover->backup,
                        (struct backup_event){.kind = EVENT_GAP, .revision = prover->revision});

@@ -3,15 +3,23 @@
  * paused, and the server keeps the history.
  *
  * Whenever a server creates the watch, it is paused until prover.c has shown that the cluster continues the
- * timeline.
+ * recorded history. That check is called a proof.
  *
  * A gRPC proxy resumes the watch on a restored cluster without any sign: the cluster ID and the Raft term can be the
- * same. Through a proxy, finished files are therefore held in memory. An audit restarts the watch, and its proof
- * releases them.
+ * same. Through a proxy, finished files are therefore held in memory. control.c periodically restarts the
+ * watch to force a proof, which releases them.
  *
  * Every revision changes a key, so a watch over all keys receives every revision. Servers before 3.4.31 and 3.5.13
  * can skip some when a watch is resumed (etcd's pull request 15237). The watch is then restarted after the last
- * received revision. */
+ * received revision.
+ *
+ * Watch events carry no time, so the recorder derives timestamps (struct changefile_point) from polls of the
+ * cluster's revision:
+ *   - If the watch has reached the polled revision, the timestamp is written immediately, and kept as `confirmed`.
+ *   - If the watch lags, the poll waits in `pending_poll` until the watch gets there.
+ *   - While the watch does not lag, the arrival of a revision dates it more precisely; that is `arrived`.
+ * A timestamp has is_after_step set if a clock step, a restart or a stalled member separates it from the previous
+ * one. */
 #include "programs/backup_service/recorder.h"
 
 #include "backup/store.h"
@@ -23,10 +31,11 @@
 #define FILE_BYTES_MAX ((uint64_t)16 << 20)  /* of changes, not compressed */
 #define WAITING_BYTES_MAX ((size_t)64 << 20) /* of files that wait for the disk */
 #define RETRY_NS NS_PER_SEC
-/* If a change is dated more than a poll interval plus this after the last proof that it did not exist yet, a member
- * has stalled. The period is then recorded as unobserved, and commands treat it like a gap. */
+/* If a change is dated more than a poll interval plus this after the last poll that did not show it, a member has
+ * stalled. The period is then recorded as unobserved, and commands treat it like a gap. */
 #define STALL_MS 1500
-#define LEASES_NS (500 * NS_PER_MS)
+/* A flush waits this long for lease TTLs. */
+#define LEASE_WAIT_NS (500 * NS_PER_MS)
 
 /* A finished change file that has to be written. */
 struct waiting_file {
@@ -47,21 +56,21 @@ struct recorder {
     int64_t stored;     /* the last revision on disk */
     int64_t skipped_at; /* the watch was restarted after this revision, because it skipped some */
     int64_t released;   /* The changes up to this revision need no further proof. */
-    struct changefile_origin origin; /* of the next file */
-    struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
+    struct changefile_origin origin;   /* of the next file */
+    struct changefile_point confirmed; /* the newest revision whose time a poll has confirmed */
     struct changefile_point arrived; /* a newer one that arrived without delay; revision 0: none */
-    struct changefile_point
-        proven;           /* The cluster had no newer revision at this time; ms 0: unknown. */
-    bool has_compared;    /* a poll has shown since the proof whether the watch lags */
-    uint64_t clock_steps; /* that the times in the files already reflect */
+    /* The revision of the last poll that the watch has reached, with the time of its request; ms 0: none. */
+    struct changefile_point last_poll;
+    bool has_polled;      /* since the watch was created or the clock was stepped */
+    uint64_t clock_steps; /* backup->clock_steps at the last reading */
     bool is_after_step;   /* the flag for the next point written */
     int64_t latest_ms;    /* of the times in the writer */
     /* A polled revision that the watch has not reached yet; revision 0: none. */
-    struct changefile_point ahead;
-    int64_t ahead_latency_ms;         /* of the poll that returned it */
+    struct changefile_point pending_poll;
+    int64_t pending_latency_ms;       /* of the poll that returned it */
     struct changefile_writer *writer; /* NULL: no changes since the last file */
     int64_t begin;                    /* the writer has the changes after this revision */
-    bool is_late;                     /* the flush was postponed for lease TTLs */
+    bool is_flush_postponed;          /* the flush was postponed for lease TTLs */
     struct changefile_hash hash;      /* for the next file; revision 0: none */
     int64_t incoming_revision;        /* the revision being received; 0: none */
     struct buf incoming;              /* its changes: each a row_head and a row */
@@ -93,11 +102,13 @@ static bool has_storable(const struct recorder *recorder)
     return !list_empty(&recorder->waiting) && !first_waiting(recorder)->is_held;
 }
 
-/* Resuming delivers the buffered responses immediately, so the recorder must be consistent. */
+/* Pauses the watch during a proof, while too many files wait, or while the volume is full, and otherwise resumes it.
+ * Resuming delivers the buffered responses immediately, so the recorder must be consistent. */
 static void update_pause(struct recorder *recorder)
 {
     enum backup_state state = recorder->backup->state;
-    /* Only a proof frees held files, and it cannot start before the server's response to a new watch is read. */
+    /* Held files do not pause a new watch: only a proof frees them, and it starts after the watch's first response
+     * is read. */
     bool is_full = recorder->waiting_bytes > WAITING_BYTES_MAX &&
                    (state == BACKUP_RECORDING || has_storable(recorder));
     bool lacks_space =
@@ -137,11 +148,11 @@ static void on_stored(struct job *job)
     struct waiting_file *waiting = first_waiting(recorder);
     recorder->storing = NULL;
     if (recorder->store_err != ERR_OK) {
-        backup__trouble(backup, TROUBLE_CHANGES, recorder->store_why.text);
+        backup__set_trouble(backup, TROUBLE_CHANGES, recorder->store_why.text);
         timer_start(backup->loop, &recorder->retry, loop_now(backup->loop) + RETRY_NS);
         return;
     }
-    backup__trouble(backup, TROUBLE_CHANGES, NULL);
+    backup__set_trouble(backup, TROUBLE_CHANGES, NULL);
     struct backup_file file = waiting->file;
     /* The recorder may have restarted, after a gap or in a new timeline, while this file waited. */
     if (file.timeline == recorder->origin.timeline && file.last > recorder->stored) {
@@ -156,38 +167,41 @@ static void on_stored(struct job *job)
 
 /* ---- making files ---------------------------------------------------------------------------- */
 
-/* Returns the latest time at which the last revision is known to have been current. */
-static struct changefile_point at_last(const struct recorder *recorder)
+/* Returns the last revision with the latest time at which it is known to have been current, or with time 0. */
+static struct changefile_point last_timestamp(const struct recorder *recorder)
 {
-    if (recorder->known.revision == recorder->last) {
-        return recorder->known;
+    if (recorder->confirmed.revision == recorder->last) {
+        return recorder->confirmed;
     }
     return recorder->arrived.revision == recorder->last
                ? recorder->arrived
                : (struct changefile_point){.revision = recorder->last};
 }
 
-static int64_t compacted_by(const struct recorder *recorder, int64_t revision)
+/* Returns the cluster's compact revision, capped at `revision`. */
+static int64_t capped_compact_revision(const struct recorder *recorder, int64_t revision)
 {
     int64_t compacted = recorder->backup->compact_revision;
     return MIN(compacted, revision);
 }
 
-static void note_stall(struct recorder *recorder, struct changefile_point point)
+/* Sets is_after_step if `point` has a new revision, and is too long after the last poll (see STALL_MS). */
+static void detect_stall(struct recorder *recorder, struct changefile_point point)
 {
     int64_t window_max_ms = (int64_t)(recorder->backup->poll_ns / NS_PER_MS) + STALL_MS;
-    if (recorder->proven.ms != 0 && point.revision > recorder->proven.revision &&
-        point.ms - recorder->proven.ms > window_max_ms) {
+    if (recorder->last_poll.ms != 0 && point.revision > recorder->last_poll.revision &&
+        point.ms - recorder->last_poll.ms > window_max_ms) {
         recorder->is_after_step = true;
     }
 }
 
-/* Completes a point that is about to be written. */
-static struct changefile_point stamp(struct recorder *recorder, struct changefile_point point)
+/* Fills in the compact revision and is_after_step of a timestamp that is about to be written. */
+static struct changefile_point complete_timestamp(struct recorder *recorder,
+                                                  struct changefile_point point)
 {
-    point.compact_revision = compacted_by(recorder, point.revision);
+    point.compact_revision = capped_compact_revision(recorder, point.revision);
     if (point.ms != 0) {
-        note_stall(recorder, point);
+        detect_stall(recorder, point);
         point.is_after_step = recorder->is_after_step;
         recorder->is_after_step = false;
         recorder->latest_ms = MAX(point.ms, recorder->latest_ms);
@@ -199,10 +213,11 @@ static void begin_file(struct recorder *recorder)
 {
     struct backup *backup = recorder->backup;
     recorder->latest_ms = 0;
-    recorder->writer = changefile_writer_new(&recorder->origin, stamp(recorder, at_last(recorder)));
+    recorder->writer = changefile_writer_new(
+        &recorder->origin, complete_timestamp(recorder, last_timestamp(recorder)));
     recorder->arrived.revision = 0;
     recorder->begin = recorder->last;
-    recorder->is_late = false;
+    recorder->is_flush_postponed = false;
     timer_start(backup->loop, &recorder->flush, loop_now(backup->loop) + backup->options.flush_ns);
 }
 
@@ -211,11 +226,11 @@ static void end_file(struct recorder *recorder)
 {
     struct waiting_file *waiting = NEW(struct waiting_file);
     timer_stop(recorder->backup->loop, &recorder->flush);
-    struct changefile_point end = stamp(recorder, at_last(recorder));
-    /* While the watch catches up, its changes were made by the time that it is catching up to. */
-    int64_t ms = end.ms != 0                     ? end.ms
-                 : recorder->ahead.revision != 0 ? recorder->ahead.ms
-                                                 : backup__now(recorder->backup);
+    struct changefile_point end = complete_timestamp(recorder, last_timestamp(recorder));
+    /* The time for the file's name. If the watch lags, its changes were made by the time of the pending poll. */
+    int64_t ms = end.ms != 0                            ? end.ms
+                 : recorder->pending_poll.revision != 0 ? recorder->pending_poll.ms
+                                                        : backup__now(recorder->backup);
     waiting->file = (struct backup_file){
         .timeline = recorder->origin.timeline,
         .after = recorder->begin,
@@ -224,8 +239,8 @@ static void end_file(struct recorder *recorder)
     };
     recorder->origin.checksum = changefile_writer_checksum(recorder->writer);
     recorder->backup->restore_bytes += changefile_writer_len(recorder->writer);
-    if (end.compact_revision > recorder->backup->filed_compaction) {
-        recorder->backup->filed_compaction = end.compact_revision;
+    if (end.compact_revision > recorder->backup->recorded_compaction) {
+        recorder->backup->recorded_compaction = end.compact_revision;
     }
     leases_write(recorder->leases, recorder->writer);
     if (recorder->hash.revision != 0) {
@@ -249,16 +264,17 @@ static void on_flush(struct timer *timer)
 {
     struct recorder *recorder = CONTAINER_OF(timer, struct recorder, flush);
     struct loop *loop = recorder->backup->loop;
-    if (!recorder->is_late && !leases_are_resolved(recorder->leases)) {
-        recorder->is_late = true;
-        timer_start(loop, timer, loop_now(loop) + LEASES_NS);
+    if (!recorder->is_flush_postponed && !leases_are_resolved(recorder->leases)) {
+        recorder->is_flush_postponed = true;
+        timer_start(loop, timer, loop_now(loop) + LEASE_WAIT_NS);
     } else {
         end_file(recorder);
     }
 }
 
-/* A clock step ends the file, so that the times within a file are in order. */
-static int64_t read_clock(struct recorder *recorder)
+/* Returns the wall clock. After a clock step, it ends the open file, so that the times within a file are in order,
+ * and forgets the earlier timestamps. */
+static int64_t read_clock_and_handle_step(struct recorder *recorder)
 {
     int64_t now_ms = backup__now(recorder->backup);
     if (recorder->clock_steps != recorder->backup->clock_steps) {
@@ -266,48 +282,53 @@ static int64_t read_clock(struct recorder *recorder)
         if (recorder->writer != NULL) {
             end_file(recorder);
         }
-        recorder->known = recorder->arrived = recorder->ahead = (struct changefile_point){0};
-        recorder->has_compared = false;
+        recorder->confirmed = recorder->arrived = recorder->pending_poll =
+            (struct changefile_point){0};
+        recorder->has_polled = false;
         recorder->is_after_step = true;
     }
     return now_ms;
 }
 
-/* A write during the poll may be missing from its response, so coverage counts only up to the request. */
-static void reach(struct recorder *recorder, struct changefile_point point, int64_t latency_ms)
+/* Writes the timestamp of a poll whose revision the watch has reached, and reports EVENT_REACHED. The event has the
+ * time of the poll's request, because a write during the poll may be missing from its response. */
+static void record_poll(struct recorder *recorder, struct changefile_point point,
+                        int64_t latency_ms)
 {
     if (recorder->writer != NULL) {
         if (recorder->arrived.revision == point.revision) {
-            changefile_writer_point(recorder->writer, stamp(recorder, recorder->arrived));
+            changefile_writer_point(recorder->writer,
+                                    complete_timestamp(recorder, recorder->arrived));
         }
-        changefile_writer_point(recorder->writer, stamp(recorder, point));
+        changefile_writer_point(recorder->writer, complete_timestamp(recorder, point));
     } else {
-        note_stall(recorder, point);
+        detect_stall(recorder, point);
     }
     recorder->arrived.revision = 0;
-    recorder->known = point;
+    recorder->confirmed = point;
     point.ms -= latency_ms;
-    recorder->proven = point;
-    point.compact_revision = compacted_by(recorder, point.revision);
+    recorder->last_poll = point;
+    point.compact_revision = capped_compact_revision(recorder, point.revision);
     backup__report(recorder->backup, (struct backup_event){.kind = EVENT_REACHED, .point = &point});
 }
 
-void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms)
+void recorder_on_poll(struct recorder *recorder, int64_t revision, int64_t latency_ms)
 {
-    int64_t now_ms = read_clock(recorder);
-    recorder->has_compared = true;
-    /* The response of a stalled member does not show that nothing was written while it waited. */
-    if (latency_ms > STALL_MS && recorder->last == recorder->known.revision &&
-        revision <= recorder->last && now_ms - latency_ms >= recorder->known.ms) {
+    int64_t now_ms = read_clock_and_handle_step(recorder);
+    recorder->has_polled = true;
+    /* Date a very slow poll that shows no new revision at its request: the response of a stalled member does not
+     * show that nothing was written while it waited. */
+    if (latency_ms > STALL_MS && recorder->last == recorder->confirmed.revision &&
+        revision <= recorder->last && now_ms - latency_ms >= recorder->confirmed.ms) {
         now_ms -= latency_ms;
         latency_ms = 0;
     }
     if (revision <= recorder->last) {
-        reach(recorder, (struct changefile_point){.revision = recorder->last, .ms = now_ms},
-              latency_ms);
-    } else if (recorder->ahead.revision == 0) {
-        recorder->ahead = (struct changefile_point){.revision = revision, .ms = now_ms};
-        recorder->ahead_latency_ms = latency_ms;
+        record_poll(recorder, (struct changefile_point){.revision = recorder->last, .ms = now_ms},
+                    latency_ms);
+    } else if (recorder->pending_poll.revision == 0) {
+        recorder->pending_poll = (struct changefile_point){.revision = revision, .ms = now_ms};
+        recorder->pending_latency_ms = latency_ms;
     }
 }
 
@@ -319,7 +340,8 @@ struct row_head {
     bool is_delete;
 };
 
-static void take_change(struct recorder *recorder, const Mvccpb__Event *event)
+/* Appends a watch event to the incoming revision, encoded as a database row. */
+static void buffer_event(struct recorder *recorder, const Mvccpb__Event *event)
 {
     const Mvccpb__KeyValue *kv = event->kv;
     struct kv_row row = {.key = pb_bytes(kv->key)};
@@ -330,7 +352,7 @@ static void take_change(struct recorder *recorder, const Mvccpb__Event *event)
         row.version = kv->version;
         row.value = pb_bytes(kv->value);
         row.lease = kv->lease;
-        leases_see(recorder->leases, kv->lease);
+        leases_track(recorder->leases, kv->lease);
     }
     head.len = kv_row_size(&row);
     buf_append(&recorder->incoming, &head, sizeof(head));
@@ -364,10 +386,10 @@ static void end_revision(struct recorder *recorder)
     }
     discard_revision(recorder);
     recorder->last = revision.main;
-    if (recorder->ahead.revision != 0 && recorder->ahead.revision <= recorder->last) {
-        struct changefile_point point = recorder->ahead;
-        recorder->ahead.revision = 0;
-        reach(recorder, point, recorder->ahead_latency_ms);
+    if (recorder->pending_poll.revision != 0 && recorder->pending_poll.revision <= recorder->last) {
+        struct changefile_point point = recorder->pending_poll;
+        recorder->pending_poll.revision = 0;
+        record_poll(recorder, point, recorder->pending_latency_ms);
     }
     if (changefile_writer_len(recorder->writer) >= FILE_BYTES_MAX) {
         end_file(recorder);
@@ -384,7 +406,7 @@ static void end_watch(struct recorder *recorder)
 static void retry_watch(struct recorder *recorder, const char *why)
 {
     struct backup *backup = recorder->backup;
-    backup__trouble(backup, TROUBLE_WATCH, why);
+    backup__set_trouble(backup, TROUBLE_WATCH, why);
     backup__signal(backup, EVENT_WATCH_ENDED);
     end_watch(recorder);
     timer_start(backup->loop, &recorder->watch_retry, loop_now(backup->loop) + backup->poll_ns);
@@ -430,24 +452,25 @@ static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHe
                                                      .cluster_id = header->cluster_id});
         return;
     }
-    backup__trouble(backup, TROUBLE_WATCH, NULL);
+    backup__set_trouble(backup, TROUBLE_WATCH, NULL);
     discard_revision(recorder); /* the new watch sends it again */
     if (recorder->writer != NULL) {
         end_file(recorder);
     }
-    recorder->ahead.revision = 0;
-    recorder->has_compared = false;
+    recorder->pending_poll.revision = 0;
+    recorder->has_polled = false;
     backup__report(backup, (struct backup_event){.kind = EVENT_WATCH_CREATED,
                                                  .term = header == NULL ? 0 : header->raft_term});
     update_pause(recorder);
 }
 
-/* If the watch does not lag, a revision was current when it arrived. That is more precise than the next poll. */
+/* Dates the last revision by its arrival, which is more precise than the next poll. That requires a watch that does
+ * not lag: a poll has been seen, none is pending, and the response's header shows no newer revision. */
 static void note_arrival(struct recorder *recorder, const Etcdserverpb__ResponseHeader *header,
                          int64_t now_ms)
 {
-    if (recorder->has_compared && recorder->ahead.revision == 0 && header != NULL &&
-        header->revision <= recorder->last && recorder->known.revision != recorder->last) {
+    if (recorder->has_polled && recorder->pending_poll.revision == 0 && header != NULL &&
+        header->revision <= recorder->last && recorder->confirmed.revision != recorder->last) {
         recorder->arrived = (struct changefile_point){.revision = recorder->last, .ms = now_ms};
     }
 }
@@ -489,7 +512,7 @@ static void on_update(struct client_watch *, const struct client_watch_update *u
     if (backup->state != BACKUP_RECORDING) {
         return; /* The term has changed, or the server sends changes before it has created the watch. */
     }
-    int64_t now_ms = read_clock(recorder);
+    int64_t now_ms = read_clock_and_handle_step(recorder);
     for (size_t i = 0; i < response->n_events; i++) {
         int64_t revision = response->events[i]->kv->mod_revision;
         if (revision != recorder->incoming_revision) {
@@ -503,7 +526,7 @@ static void on_update(struct client_watch *, const struct client_watch_update *u
             }
             recorder->incoming_revision = revision;
         }
-        take_change(recorder, response->events[i]);
+        buffer_event(recorder, response->events[i]);
     }
     if (response->n_events > 0 && !response->fragment) {
         end_revision(recorder);
@@ -538,7 +561,7 @@ void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checks
         .timeline = status->timeline,
         .checksum = checksum != 0 ? checksum : changefile_checksum_start(revision)};
     recorder->is_after_step = true;
-    recorder->known = recorder->arrived = recorder->ahead = (struct changefile_point){0};
+    recorder->confirmed = recorder->arrived = recorder->pending_poll = (struct changefile_point){0};
     recorder->hash.revision = 0;
     recorder->last = revision;
     recorder->stored = revision;

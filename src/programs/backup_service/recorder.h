@@ -21,7 +21,7 @@ void recorder_release(struct recorder *recorder);
 /* Pauses or resumes the watch after a change of TROUBLE_VOLUME. */
 void recorder_note_space(struct recorder *recorder);
 /* The cluster returned this revision to a request that was sent `latency_ms` ago. */
-void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms);
+void recorder_on_poll(struct recorder *recorder, int64_t revision, int64_t latency_ms);
 /* The next file will record this hash. */
 void recorder_add_hash(struct recorder *recorder, const struct changefile_hash *hash);
 /* Requests the TTL of each lease again when a key next has it. */

@@ -15,7 +15,7 @@ struct reporter {
     struct buf written; /* the current content of the file */
     struct errbuf why;  /* of the job; "": it succeeded */
     bool is_writing;
-    bool is_wanted; /* another write is due after the current one */
+    bool is_write_pending; /* another write is due after the current one */
     struct metrics *metrics;
     struct metric *covered;
     struct metric *revision;
@@ -49,20 +49,22 @@ static void run_write(struct job *job)
     buf_fini(&path);
 }
 
+/* The job empties `text` after a failure, so that the next write is not skipped as unchanged. */
 static void on_written(struct job *job)
 {
     struct reporter *reporter = CONTAINER_OF(job, struct reporter, job);
     reporter->is_writing = false;
-    backup__trouble(reporter->backup, TROUBLE_STATUS,
-                    reporter->text.len > 0 ? NULL : reporter->why.text);
+    backup__set_trouble(reporter->backup, TROUBLE_STATUS,
+                        reporter->text.len > 0 ? NULL : reporter->why.text);
     buf_reset(&reporter->written);
     buf_append_slice(&reporter->written, buf_slice(&reporter->text));
-    if (reporter->is_wanted) {
+    if (reporter->is_write_pending) {
         reporter_write(reporter);
     }
 }
 
-/* The off-site copy is as current as the directory if it has the same files, and else as its newest file. */
+/* Updates status->uploaded, the point up to which the off-site copy has all writes. It equals status->covered if the
+ * newest snapshot and all covered changes are uploaded, and otherwise the end of the uploaded files. */
 static void update_uploaded(struct backup_status *status)
 {
     const struct backup_file snapshot = {.timeline = status->timeline,
@@ -70,16 +72,16 @@ static void update_uploaded(struct backup_status *status)
                                          .after = status->snapshot.revision,
                                          .last = status->snapshot.revision,
                                          .ms = status->snapshot.ms};
-    struct changefile_point reach = uploads_reach(&status->uploads, status->timeline);
-    if (status->covered.ms != 0 && reach.revision >= status->covered.revision &&
+    struct changefile_point uploaded_end = uploads_reach(&status->uploads, status->timeline);
+    if (status->covered.ms != 0 && uploaded_end.revision >= status->covered.revision &&
         uploads_has(&status->uploads, &snapshot)) {
         status->uploaded = status->covered;
-    } else if (reach.revision > status->uploaded.revision) {
-        status->uploaded = reach;
+    } else if (uploaded_end.revision > status->uploaded.revision) {
+        status->uploaded = uploaded_end;
     }
 }
 
-static void make_text(struct backup *backup, struct buf *out)
+static void format_status(struct backup *backup, struct buf *out)
 {
     struct backup_status *status = &backup->status;
     update_uploaded(status);
@@ -96,11 +98,11 @@ void reporter_write(struct reporter *reporter)
 {
     struct backup *backup = reporter->backup;
     struct buf text = {0};
-    reporter->is_wanted = reporter->is_writing;
+    reporter->is_write_pending = reporter->is_writing;
     if (reporter->is_writing || backup->writer == NULL) {
         return;
     }
-    make_text(backup, &text);
+    format_status(backup, &text);
     if (!slice_eq(buf_slice(&text), buf_slice(&reporter->written))) {
         buf_reset(&reporter->text);
         buf_append_slice(&reporter->text, buf_slice(&text));
@@ -115,7 +117,7 @@ bool reporter_is_idle(const struct reporter *reporter)
     return !reporter->is_writing;
 }
 
-static void on_write(struct timer *timer)
+static void on_write_timer(struct timer *timer)
 {
     struct reporter *reporter = CONTAINER_OF(timer, struct reporter, write);
     struct loop *loop = reporter->backup->loop;
@@ -159,7 +161,8 @@ static void collect(void *ctx)
         update_uploaded(status);
         metric_set(reporter->uploaded, (double)status->uploaded.ms / 1000);
     }
-    /* Unlike the counter, this gauge survives a restart. The first timeline must not look like a change of it. */
+    /* Register the gauge only once a timeline exists, so that the first one does not look like a change from 0.
+     * Unlike the counter of timelines, its value survives a restart. */
     if (reporter->timeline == NULL && (status->timeline != 0 || status->cluster_id != 0)) {
         reporter->timeline =
             metrics_gauge(reporter->metrics, "etcdc_backup_timeline_time_seconds",
@@ -248,7 +251,7 @@ struct reporter *reporter_new(struct backup *backup)
     reporter->backup = backup;
     reporter->job = (struct job){.run = run_write, .done = on_written};
     make_metrics(reporter);
-    timer_init(&reporter->write, on_write);
+    timer_init(&reporter->write, on_write_timer);
     timer_start(backup->loop, &reporter->write, loop_now(backup->loop));
     return reporter;
 }

@@ -1,10 +1,15 @@
+/* At startup, the service continues the newest timeline (one history of the cluster, see backup/folder.h) if its
+ * files are complete and readable. Otherwise it sets new_timeline_reason, and control.c starts a new one. This file
+ * also reconciles the settings in status.json with the flags of this run: the upload command (--exec), and the size
+ * budget. */
 #include "programs/backup_service/resume.h"
 
 #include "base/digest.h"
 
-/* Releases without a record of uploads kept only the last uploaded revision and snapshot time, and not the command.
- * The target may be new, so the newest snapshot and the changes after it are uploaded again. */
-static void convert_sent(struct backup_status *status, struct backup_folder *folder)
+/* Builds the record of uploads from the status of an old release, which kept only the last uploaded revision and
+ * snapshot time, and not the command. The target may be new, so the newest snapshot and the changes after it are
+ * left out, and uploaded again. */
+static void import_legacy_uploads(struct backup_status *status, struct backup_folder *folder)
 {
     backup_folder_select(folder, 0);
     const struct backup_file *newest = backup_folder_newest_snapshot(folder);
@@ -22,8 +27,8 @@ static void convert_sent(struct backup_status *status, struct backup_folder *fol
     }
 }
 
-/* A different command may have a different target, which has none of the files. */
-static void adopt_hook(struct backup *backup, struct backup_folder *folder)
+/* Discards the record of uploads if the --exec command has changed, because its target may have none of the files. */
+static void reconcile_upload_command(struct backup *backup, struct backup_folder *folder)
 {
     struct backup_status *status = &backup->status;
     uint64_t checksum = 1 + (uint64_t)crc32c(0, backup->options.hook, strlen(backup->options.hook));
@@ -33,7 +38,7 @@ static void adopt_hook(struct backup *backup, struct backup_folder *folder)
         return;
     }
     if (status->hook_checksum == 0) {
-        convert_sent(status, folder);
+        import_legacy_uploads(status, folder);
     } else if (status->hook_checksum != checksum) {
         LOG_INFO(backup->log,
                  "the upload command (--exec) has changed; uploading all backup files again");
@@ -43,9 +48,9 @@ static void adopt_hook(struct backup *backup, struct backup_folder *folder)
     status->hook_checksum = checksum;
 }
 
-/* Applies --max-size or --initial-max-size. A deployment tool cannot always distinguish an installation from an
- * upgrade, so the content of the directory decides. */
-static void adopt_budget(struct backup *backup, const struct backup_folder *folder)
+/* Sets the size budget. --initial-max-size is ignored for an existing backup that has no budget, because a
+ * deployment tool cannot always distinguish an installation from an upgrade. */
+static void reconcile_budget(struct backup *backup, const struct backup_folder *folder)
 {
     struct backup_space *space = &backup->status.space;
     uint64_t max_size = backup->options.max_size;
@@ -72,12 +77,14 @@ static const struct backup_file *newest_changes(const struct backup_folder *fold
 }
 
 /* Returns the reason why the newest timeline cannot be continued, or NULL. */
-static const char *find_obstacle(const struct backup_status *status, struct backup_folder *folder)
+static const char *why_not_resumable(const struct backup_status *status,
+                                     struct backup_folder *folder)
 {
     if (folder->count == 0) {
         return "the directory has no backup files";
     }
-    /* Recording those revisions again could give the off-site copy two versions of them. */
+    /* The status knows of a newer timeline, or of uploaded revisions after the last file. Recording those revisions
+     * again could give the off-site copy two versions of them. */
     if (status->timeline > folder->timeline ||
         uploads_after(&status->uploads, folder->timeline, backup_folder_last(folder)) != NULL) {
         return "the newest files are missing from the directory";
@@ -87,6 +94,7 @@ static const char *find_obstacle(const struct backup_status *status, struct back
                : "the directory lacks files that are needed to verify the cluster's history";
 }
 
+/* Initializes `backup` from the newest snapshot, and sets where recording resumes and when the next snapshot is due. */
 static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
                             struct backup_resume *out, struct errbuf *why)
 {
@@ -98,7 +106,7 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     backup->database_bytes = info.size;
     backup->auth = info.auth;
     backup->snapshot_index = info.index;
-    backup->filed_compaction = info.compact_revision;
+    backup->recorded_compaction = info.compact_revision;
     /* The changes are compressed, so this is a lower bound. */
     backup->restore_bytes = info.size;
     for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
@@ -106,8 +114,9 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
         backup->restore_bytes += file->last > snapshot->last ? file->size : 0;
     }
     status->snapshot = (struct changefile_point){.revision = snapshot->last, .ms = snapshot->ms};
-    /* A snapshot may be newer than the changes that were written before a crash. If there is no change file, or all
-     * have expired, the off-site copy can still need the revisions before that snapshot. */
+    /* Resume after the newest change file. Without one, resume at the snapshot, or at the covered revision if that
+     * is earlier: after a crash the snapshot may be ahead of the changes, and the off-site copy can still need
+     * those. */
     int64_t covered = status->covered.revision;
     out->from = covered > 0 && covered < snapshot->last ? covered : snapshot->last;
     if (changes != NULL) {
@@ -123,7 +132,8 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     return ERR_OK;
 }
 
-/* The status counts too, so that a new timeline does not hide files that were lost while the service was down. */
+/* Sets how far the current and the earlier timelines reach (backup/ends.h). status.json counts too, so that a new
+ * timeline does not hide files that were lost while the service was down. */
 static void find_ends(struct backup *backup, struct backup_folder *folder)
 {
     const struct backup_end reported = backup_end_of_status(&backup->status);
@@ -138,21 +148,22 @@ static void find_ends(struct backup *backup, struct backup_folder *folder)
     backup_ends_collect(&backup->ended, folder, backup->end.timeline);
 }
 
-static void plan(struct backup *backup, struct backup_folder *folder, struct backup_resume *out)
+static void choose_resume_position(struct backup *backup, struct backup_folder *folder,
+                                   struct backup_resume *out)
 {
     struct backup_status *status = &backup->status;
     struct errbuf why = {{0}};
-    *out = (struct backup_resume){.why_branch = find_obstacle(status, folder)};
+    *out = (struct backup_resume){.new_timeline_reason = why_not_resumable(status, folder)};
     if (status->timeline < folder->timeline) {
         /* The service was killed before it reported its new timeline, or status.json was lost. */
         status->timeline = folder->timeline;
         status->cluster_id = 0;
         status->covered = status->snapshot = status->uploaded = (struct changefile_point){0};
     }
-    if (out->why_branch == NULL && read_newest(backup, folder, out, &why) != ERR_OK) {
-        out->why_branch = arena_printf(&backup->arena, "%s", why.text);
+    if (out->new_timeline_reason == NULL && read_newest(backup, folder, out, &why) != ERR_OK) {
+        out->new_timeline_reason = arena_printf(&backup->arena, "%s", why.text);
     }
-    if (out->why_branch == NULL && status->covered.revision > backup_folder_last(folder)) {
+    if (out->new_timeline_reason == NULL && status->covered.revision > backup_folder_last(folder)) {
         LOG_ERROR(backup->log,
                   "the newest incremental backup files are missing from the backup directory; "
                   "fetching their "
@@ -176,18 +187,18 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
     TRY(disk_stat(backup->env->disk, backup->options.path, &info, why));
     TRY(backup_folder_open_with_sent(backup->env->disk, backup->options.path, &folder, why));
     find_ends(backup, &folder);
-    plan(backup, &folder, out);
+    choose_resume_position(backup, &folder, out);
     /* A copied directory starts a new timeline: the original may have uploaded later revisions, of a history that
      * the cluster has since left. */
-    if (out->why_branch == NULL && backup->options.hook[0] != '\0' && folder.timeline != 0 &&
-        backup->status.inode != info.inode) {
-        out->why_branch = "the backup directory is a copy, or has lost its status file";
+    if (out->new_timeline_reason == NULL && backup->options.hook[0] != '\0' &&
+        folder.timeline != 0 && backup->status.inode != info.inode) {
+        out->new_timeline_reason = "the backup directory is a copy, or has lost its status file";
     } else {
         backup->status.inode = info.inode;
     }
     out->inode = info.inode;
-    adopt_hook(backup, &folder);
-    adopt_budget(backup, &folder);
+    reconcile_upload_command(backup, &folder);
+    reconcile_budget(backup, &folder);
     backup_folder_fini(&folder);
     return ERR_OK;
 }

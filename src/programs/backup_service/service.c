@@ -15,10 +15,10 @@
 
 #define POLL_MIN_NS (50 * NS_PER_MS)
 #define POLL_MAX_NS NS_PER_SEC
-#define LOCK "lock"
+#define LOCK_NAME "lock"
 
-/* Until its name is durable, a power failure can lose a new directory with all its files. Errors are ignored: a
- * directory that the service may not read is older than the backup. */
+/* Syncs every parent directory of `path`, so that a power failure cannot lose a new backup directory. Errors are
+ * ignored: a directory that the service may not read was not created by it. */
 static void sync_ancestors(struct disk *disk, const char *path)
 {
     (void)!disk_sync_dir(disk, path[0] == '/' ? "/" : ".", NULL);
@@ -29,12 +29,13 @@ static void sync_ancestors(struct disk *disk, const char *path)
     }
 }
 
+/* Creates and locks the directory, deletes unfinished files, and reads where recording continues. */
 static FALLIBLE open_folder(struct backup_service *service, struct errbuf *why)
 {
     struct backup *backup = &service->backup;
     struct disk *disk = backup->env->disk;
     const char *path = backup->options.path;
-    const char *lock = arena_printf(&backup->arena, "%s/" LOCK, path);
+    const char *lock = arena_printf(&backup->arena, "%s/" LOCK_NAME, path);
     ASSERT(path[0] != '\0');
     TRY(disk_mkdir_all(disk, path, 0700, why));
     sync_ancestors(disk, path);
@@ -113,8 +114,8 @@ void backup_service_start(struct backup_service *service, struct client **client
     struct errbuf why = {{0}};
     backup->client = *client;
     *client = NULL;
-    /* Through a proxy with a namespace, snapshots contain all keys, but the watch reports only some, under other
-     * names. */
+    /* Avoid gRPC proxies with --namespace: their snapshots contain all keys, but their watch reports only some,
+     * under other names. */
     client_avoid_namespaces(backup->client, backup->log);
     backup->writer = env_executor_new(backup->env, "changes", 1);
     backup->receiver = env_executor_new(backup->env, "snapshots", 1);

@@ -242,7 +242,7 @@ static void start_restored(struct rig *rig, enum rig_place place, struct disk *d
     if (restore_run(&options, &why) != ERR_OK) {
         rig_fail(rig, why.text);
     }
-    buf_fini(&findings.guessed_leases);
+    buf_fini(&findings.default_ttl_leases);
     backup_folder_fini(&folder);
     member_start(rig, place, TOKEN);
 }
@@ -517,7 +517,7 @@ void rig_stop(struct rig *rig)
 static bool has_caught_up(struct rig *rig)
 {
     const struct backup *backup = &rig->service->backup;
-    return backup->is_proven(backup) && backup->needed == 0 && !backup->is_auth_stale &&
+    return backup->is_proven(backup) && backup->required_snapshot == 0 && !backup->is_auth_stale &&
            backup->status.covered.revision == rig->revision;
 }
 

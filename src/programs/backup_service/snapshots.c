@@ -1,3 +1,14 @@
+/* Each snapshot passes through the states of enum snapshot_state:
+ *
+ *   IDLE         The timer `due` starts the download into a .part file.
+ *   DOWNLOADING  A failure schedules a retry.
+ *   HELD         The download waits until prover.c has shown that the cluster continues the recorded history (a
+ *                "proof"). Without a reconnect or a gRPC proxy, it moves on immediately.
+ *   STORING      A job checks the revision and the pages, writes the label (backup/snapshot.h), compresses the file,
+ *                and gives it its final name.
+ *
+ * A snapshot is downloaded again if its revision is too low, because the member lags, or too high, because the
+ * client reconnected and the snapshot may be of another history. */
 #include "programs/backup_service/snapshots.h"
 
 #include "backup/gzip/compressed.h"
@@ -33,10 +44,10 @@ struct snapshots {
     atomic_bool is_canceled; /* by the shutdown, which cannot wait for a compression */
     enum snapshot_state state;
     int64_t limit;   /* a snapshot of a higher revision may be of an abandoned history */
-    int64_t covered; /* when the download began; a member with less is cut off or lags */
-    bool is_overdue; /* the next download waits for the proof */
+    int64_t covered; /* status.covered when the download began; a member with less lags */
+    bool is_overdue; /* the timer fired before a proof; the download starts after it */
     struct client_rpc *hash_call; /* NULL: none is in flight */
-    int64_t hashed;               /* the revision whose hash was requested */
+    int64_t hash_revision;        /* the revision whose hash was requested */
     uint64_t hash_connects;       /* backup->connects at that time */
     /* The job owns the following in SNAPSHOT_STORING. */
     struct job store;
@@ -44,10 +55,10 @@ struct snapshots {
     int64_t highest;
     struct changefile_point previous; /* the newest snapshot so far */
     struct backup_auth previous_auth;
-    bool is_repair; /* the file of that snapshot may be lost or outdated */
+    bool is_repair; /* this one replaces a snapshot that may be lost or outdated */
     bool deletes_sent;
-    int64_t gap_after;
-    struct backup_ends ended;
+    int64_t gap_after;        /* for the label; a copy of backup->gap_after */
+    struct backup_ends ended; /* for the label; a copy of backup->ended */
     struct backup_snapshot_info info;
     struct backup_file file;
     enum err err;
@@ -72,7 +83,7 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
     if (snapshots->hash_connects != backup->connects || !backup->is_proven(backup)) {
         return; /* the hash may be of another history */
     }
-    const struct changefile_hash record = {.revision = snapshots->hashed,
+    const struct changefile_hash record = {.revision = snapshots->hash_revision,
                                            .compact_revision = hash->compact_revision,
                                            .hash = hash->hash};
     backup__report(backup, (struct backup_event){.kind = EVENT_HASH_RECEIVED, .hash = &record});
@@ -83,50 +94,53 @@ void snapshots_request_hash(struct snapshots *snapshots, int64_t revision)
     struct backup *backup = snapshots->backup;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     client_rpc_abort(&snapshots->hash_call); /* Its response would be taken for this one. */
-    snapshots->hashed = revision;
+    snapshots->hash_revision = revision;
     snapshots->hash_connects = backup->connects;
-    request.revision = snapshots->hashed;
+    request.revision = snapshots->hash_revision;
     snapshots->hash_call =
         client_rpc_start(backup->client, METHOD_HASH_KV, &request, UINT64_MAX, on_hash, snapshots);
 }
 
 /* ---- one snapshot ---------------------------------------------------------------------------- */
 
-static void plan(struct snapshots *snapshots, uint64_t wait_ns)
+static void schedule(struct snapshots *snapshots, uint64_t wait_ns)
 {
     struct loop *loop = snapshots->backup->loop;
     snapshots->is_overdue = false;
     timer_start(loop, &snapshots->due, loop_now(loop) + wait_ns);
 }
 
-static void discard(struct snapshots *snapshots)
+static void discard_download(struct snapshots *snapshots)
 {
     (void)!disk_unlink(snapshots->backup->env->disk, snapshots->part, NULL);
     (void)!disk_unlink(snapshots->backup->env->disk, snapshots->compressed_part, NULL);
     snapshots->state = SNAPSHOT_IDLE;
 }
 
-static void failed(struct snapshots *snapshots, const char *why)
+static void schedule_retry(struct snapshots *snapshots, const char *why)
 {
-    backup__trouble(snapshots->backup, TROUBLE_SNAPSHOT, why);
-    discard(snapshots);
-    plan(snapshots, snapshots->retry_ns);
+    backup__set_trouble(snapshots->backup, TROUBLE_SNAPSHOT, why);
+    discard_download(snapshots);
+    schedule(snapshots, snapshots->retry_ns);
     snapshots->retry_ns *= 2;
     snapshots->retry_ns = MIN(snapshots->retry_ns, RETRY_MAX_NS);
 }
 
+/* Returns the notes for the snapshot's label: how its timeline descends from older ones (backup/lineage.h), a gap
+ * before it, and the ends of earlier timelines. */
 static struct backup_notes make_notes(const struct snapshots *snapshots)
 {
     const struct backup *backup = snapshots->backup;
     struct backup_notes notes = {0};
-    /* --delete-sent removes the evidence of descent from the directory. Readers find it in the copy. */
+    /* With --delete-sent, leave the descent unknown: the evidence is only in the off-site copy, where readers find
+     * it. */
     bool is_decided = snapshots->deletes_sent;
     for (int i = 0; i < BACKUP_READ_TRIES && !is_decided; i++) {
         struct backup_folder folder;
         struct errbuf why;
         if (backup_folder_open(backup->env->disk, backup->options.path, &folder, &why) == ERR_OK) {
             notes = backup_lineage_decide(&folder, snapshots->file.timeline, snapshots->part);
-            /* Another thread may have merged the file that proves the descent. */
+            /* Try again if no parent was found and a file has vanished: another thread may have merged it. */
             is_decided = notes.descent != DESCENT_UNRELATED || !backup_folder_is_outdated(&folder);
         }
         backup_folder_fini(&folder);
@@ -149,8 +163,8 @@ static FALLIBLE compress_part(struct snapshots *snapshots, struct errbuf *why)
     return disk_rename(disk, target, snapshots->part, why);
 }
 
-/* Returns ERR_AGAIN if the snapshot's revision is not acceptable. */
-static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
+/* Validates, labels and renames the download. Returns ERR_AGAIN if its revision is outside [lowest, highest]. */
+static FALLIBLE validate_and_store(struct snapshots *snapshots, struct errbuf *why)
 {
     struct disk *disk = snapshots->backup->env->disk;
     struct backup_file *file = &snapshots->file;
@@ -160,7 +174,8 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
     if (file->last < snapshots->lowest || file->last > snapshots->highest) {
         return ERR_AGAIN;
     }
-    /* Snapshots of one revision are ordered by the second in their names, and the last one is restored. */
+    /* If this snapshot must supersede one of the same revision, give it a later second. Such snapshots are ordered
+     * by the time in their names, and the last one is restored. */
     int64_t next_second = (snapshots->previous.ms / 1000 + 1) * 1000;
     if (file->last == snapshots->previous.revision && file->ms < next_second &&
         (snapshots->is_repair ||
@@ -187,7 +202,7 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
 static void run_store(struct job *job)
 {
     struct snapshots *snapshots = CONTAINER_OF(job, struct snapshots, store);
-    snapshots->err = store(snapshots, &snapshots->why);
+    snapshots->err = validate_and_store(snapshots, &snapshots->why);
 }
 
 static void on_stored(struct job *job)
@@ -199,21 +214,21 @@ static void on_stored(struct job *job)
                  "downloading the backup snapshot again, because it may be outdated: the member "
                  "that sent it is lagging, or the client reconnected during the download",
                  log_i64("revision", snapshots->file.last));
-        discard(snapshots);
-        plan(snapshots, backup->poll_ns);
+        discard_download(snapshots);
+        schedule(snapshots, backup->poll_ns);
         return;
     }
     if (snapshots->err == ERR_CLOSED && backup->is_stopping) {
-        discard(snapshots);
+        discard_download(snapshots);
         return;
     }
     if (snapshots->err != ERR_OK) {
-        failed(snapshots, snapshots->why.text);
+        schedule_retry(snapshots, snapshots->why.text);
         return;
     }
     snapshots->state = SNAPSHOT_IDLE;
     snapshots->retry_ns = RETRY_MIN_POLLS * backup->poll_ns;
-    backup__trouble(backup, TROUBLE_SNAPSHOT, NULL);
+    backup__set_trouble(backup, TROUBLE_SNAPSHOT, NULL);
     if (backup->options.compresses && !snapshots->file.is_compressed) {
         LOG_WARN(backup->log, "stored the snapshot uncompressed", log_error(snapshots->why.text));
     }
@@ -230,7 +245,7 @@ void snapshots_resume(struct snapshots *snapshots)
     struct backup *backup = snapshots->backup;
     const struct backup_status *status = &backup->status;
     if (snapshots->is_overdue) {
-        plan(snapshots, 0);
+        schedule(snapshots, 0);
     }
     if (snapshots->state != SNAPSHOT_HELD || !backup->is_proven(backup)) {
         return;
@@ -244,12 +259,12 @@ void snapshots_resume(struct snapshots *snapshots)
                              .size = snapshots->download.digest.size};
     snapshots->previous = status->snapshot;
     snapshots->previous_auth = backup->auth;
-    snapshots->is_repair = backup->needed != 0 || backup->is_auth_stale || backup->is_oversized ||
-                           backup->gap_after != 0;
+    snapshots->is_repair = backup->required_snapshot != 0 || backup->is_auth_stale ||
+                           backup->is_oversized || backup->gap_after != 0;
     snapshots->deletes_sent = status->deletes_sent;
     snapshots->gap_after = backup->gap_after;
     snapshots->ended = backup->ended;
-    snapshots->lowest = MAX(backup->needed, status->snapshot.revision);
+    snapshots->lowest = MAX(backup->required_snapshot, status->snapshot.revision);
     if (snapshots->lowest < snapshots->covered) {
         snapshots->lowest = snapshots->covered;
     }
@@ -263,17 +278,18 @@ static void on_downloaded(struct download *download)
     struct snapshots *snapshots = CONTAINER_OF(download, struct snapshots, download);
     file_close(&download->file);
     if (download->has_failed) {
-        failed(snapshots, download->why.text);
+        schedule_retry(snapshots, download->why.text);
         return;
     }
     snapshots->state = SNAPSHOT_HELD;
     /* Through a proxy, a snapshot waits for the next proof, unless the proof needs that snapshot. */
-    if (!snapshots->backup->is_proxied || snapshots->backup->needed != 0) {
+    if (!snapshots->backup->is_proxied || snapshots->backup->required_snapshot != 0) {
         snapshots_resume(snapshots);
     }
 }
 
-/* The database may have outgrown the space that was freed for it. */
+/* Starts a maintenance pass if the database has grown by over a quarter, and may not fit the space that was freed
+ * for it. */
 static void on_progress(struct download *download, uint64_t done, uint64_t total)
 {
     struct backup *backup = CONTAINER_OF(download, struct snapshots, download)->backup;
@@ -312,7 +328,7 @@ static void on_due(struct timer *timer)
     if (disk_open(backup->env->disk, snapshots->part,
                   FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &snapshots->download.file,
                   &why) != ERR_OK) {
-        failed(snapshots, why.text);
+        schedule_retry(snapshots, why.text);
         return;
     }
     backup__signal(backup, EVENT_SNAPSHOT_BEGUN);
@@ -335,10 +351,10 @@ struct snapshots *snapshots_new(struct backup *backup)
     return snapshots;
 }
 
-void snapshots_plan(struct snapshots *snapshots, uint64_t wait_ns)
+void snapshots_schedule(struct snapshots *snapshots, uint64_t wait_ns)
 {
     if (snapshots->state == SNAPSHOT_IDLE) {
-        plan(snapshots, wait_ns);
+        schedule(snapshots, wait_ns);
     }
 }
 
@@ -355,7 +371,7 @@ void snapshots_cancel(struct snapshots *snapshots)
     if (snapshots->state == SNAPSHOT_DOWNLOADING || snapshots->state == SNAPSHOT_HELD) {
         download_cancel(&snapshots->download);
         file_close(&snapshots->download.file);
-        discard(snapshots);
+        discard_download(snapshots);
     }
 }
 

@@ -8,7 +8,7 @@ struct snapshots *snapshots_new(struct backup *backup);
 void snapshots_free(struct snapshots **snapshots); /* safe on NULL; no job of it may be running */
 /* Schedules the next snapshot, unless one is in progress. After a failure, the next attempt is scheduled
  * automatically. */
-void snapshots_plan(struct snapshots *snapshots, uint64_t wait_ns);
+void snapshots_schedule(struct snapshots *snapshots, uint64_t wait_ns);
 /* The history was interrupted at `revision`: a snapshot in progress is discarded if it is newer. */
 void snapshots_limit(struct snapshots *snapshots, int64_t revision);
 /* Starts or stores the snapshot that was waiting for the proof. */

@@ -1,10 +1,20 @@
+/* A maintenance pass is one job on the upkeep thread. It lists the directory, and then:
+ *
+ *   1. deletes files that have expired, were merged, or are uploaded under --delete-sent
+ *   2. frees space for the next snapshot (volume.c)
+ *   3. merges small change files
+ *   4. validates the next file to upload
+ *
+ * A step that merges files or sets a corrupt one aside returns ERR_AGAIN, and the job starts over with a new
+ * listing. Back on the loop, on_done() checks for lost files, and offers the next file to the hook, which is the
+ * upload command of --exec. "Unsent" means not yet uploaded. */
 #include "programs/backup_service/upkeep.h"
 
 #include "backup/joining.h"
 #include "backup/sent.h"
 #include "programs/backup_service/volume.h"
 
-#define CORRUPT_END ".corrupt"
+#define CORRUPT_SUFFIX ".corrupt"
 /* A merge that fails on a full disk takes the remaining space from new change files for a moment. */
 #define MERGE_PAUSE_NS (60 * NS_PER_SEC)
 /* After a clock step nothing expires for this long, or for --keep if that is shorter. */
@@ -15,22 +25,22 @@ struct upkeep {
     struct timer timer;
     struct job job;
     bool is_running;
-    bool is_wanted;    /* another pass is due: files have changed */
-    mono_ns merge_due; /* no merge starts before this time */
+    bool is_pass_pending; /* another pass is due: files have changed */
+    mono_ns merge_due;    /* no merge starts before this time */
     /* The job owns the following while is_running. */
     bool has_hook;
     bool deletes_sent;
-    bool may_have_sent; /* the directory may hold files of backup/sent.h */
+    bool may_have_sent; /* the directory may hold NAME.sent files (backup/sent.h) */
     bool may_expire;
     bool may_merge;
     bool may_upload;              /* the hook waits for a file, so the job validates the next one */
-    struct backup_file attempted; /* by the hook, which may still be reading it */
+    struct backup_file hook_file; /* the hook's last file, which it may still be reading */
     struct uploads uploads;
     struct retention_clock clock;
     uint64_t timeline;
     int64_t stored; /* the timeline's files must reach this revision; 0: no check */
-    struct changefile_point snapshot; /* its newest one */
-    int64_t joined;                   /* its newest change files were merged up to this revision */
+    struct changefile_point snapshot; /* the timeline's newest one */
+    int64_t joined;                   /* its change files are merged up to this revision */
     struct backup_folder folder;
     struct volume volume;
     uint64_t deleted;       /* files that this job has deleted, other than by merging */
@@ -53,6 +63,8 @@ static size_t first_unsent(const struct backup_folder *folder, const struct uplo
 
 /* ---- deleting -------------------------------------------------------------------------------- */
 
+/* For --delete-sent: marks the uploaded files for deletion, except for the newest snapshot and the current
+ * timeline's newest change file. */
 static void drop_uploaded(const struct upkeep *upkeep, const struct backup_folder *folder,
                           bool *drops)
 {
@@ -68,7 +80,9 @@ static void drop_uploaded(const struct upkeep *upkeep, const struct backup_folde
     }
 }
 
-static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder, struct errbuf *why)
+/* Step 1. Files from the first unsent one on do not expire. */
+static FALLIBLE delete_unneeded(struct upkeep *upkeep, struct backup_folder *folder,
+                                struct errbuf *why)
 {
     bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
     size_t protected =
@@ -80,13 +94,15 @@ static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder,
         horizon = retention_choose(&upkeep->backup->options.retention, folder->all,
                                    folder->all_count, protected, upkeep->clock, drops);
     }
+    /* Record in the ledger how far changes are deleted on purpose, so that they are not reported as lost. */
     if (upkeep->deletes_sent) {
         TRY(ledger_move_horizon(ledger, folder, folder->timeline, INT64_MAX, why));
     } else if (horizon != NULL) {
         TRY(ledger_move_horizon(ledger, folder, horizon->timeline, horizon->last, why));
     }
-    for (bool has = backup_folder_select_first(folder); has;
-         has = backup_folder_select_next(folder)) {
+    /* Mark the change files that a merged file contains. */
+    for (bool has_timeline = backup_folder_select_first(folder); has_timeline;
+         has_timeline = backup_folder_select_next(folder)) {
         for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
              file++) {
             drops[file - folder->all] =
@@ -100,7 +116,7 @@ static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder,
     for (size_t i = 0; i < folder->all_count; i++) {
         const struct backup_file *file = &folder->all[i];
         bool is_in_use =
-            backup_file_is_same(file, &upkeep->attempted) && !uploads_has(&upkeep->uploads, file);
+            backup_file_is_same(file, &upkeep->hook_file) && !uploads_has(&upkeep->uploads, file);
         enum err err = ERR_OK;
         if (drops[i] && !is_in_use) {
             err = upkeep->deletes_sent
@@ -117,13 +133,14 @@ static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder,
 
 /* ---- merging --------------------------------------------------------------------------------- */
 
-/* An upload that failed may have left a partial copy. The file keeps its name until a retry has replaced that. */
+/* Returns the name of the file that must not be merged, or NULL: the unsent file that the hook last got, or else the
+ * next one to upload. A failed upload may have left a partial copy, which only a retry under the same name replaces. */
 static const char *pinned_name(const struct upkeep *upkeep, const struct backup_folder *folder)
 {
     size_t first = upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
     for (size_t i = first; i < folder->all_count; i++) {
         const struct backup_file *file = &folder->all[i];
-        if (backup_file_is_same(file, &upkeep->attempted) && !uploads_has(&upkeep->uploads, file)) {
+        if (backup_file_is_same(file, &upkeep->hook_file) && !uploads_has(&upkeep->uploads, file)) {
             return file->name;
         }
     }
@@ -136,7 +153,7 @@ static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
     struct backup_folder *folder = &upkeep->folder;
     const char *path = backup_folder_path(folder, folder->unreadable);
     buf_append(&upkeep->corruptions, why, sizeof(*why));
-    return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_END, path),
+    return disk_rename(folder->disk, path, arena_printf(&folder->arena, "%s" CORRUPT_SUFFIX, path),
                        why);
 }
 
@@ -152,8 +169,8 @@ static FALLIBLE make_room(struct upkeep *upkeep, struct errbuf *why)
     return ERR_AGAIN;
 }
 
-/* Returns ERR_AGAIN if it has changed the directory. */
-static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
+/* Step 3: performs at most one merge. Returns ERR_AGAIN if it has changed the directory. */
+static FALLIBLE merge_once(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
     struct joining joining;
@@ -176,8 +193,8 @@ static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
 
 /* ---- uploading ------------------------------------------------------------------------------- */
 
-/* A corrupt file must neither count as uploaded nor replace a good off-site copy. Returns ERR_AGAIN if it has changed
- * the directory. */
+/* Step 4: verifies the next file to upload, so that a corrupt one neither counts as uploaded nor replaces a good
+ * off-site copy. Returns ERR_AGAIN if it has set the file aside. */
 static FALLIBLE validate_next(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
@@ -210,10 +227,10 @@ static void run_job(struct job *job)
         upkeep->err = backup_folder_open(backup->env->disk, backup->options.path, &upkeep->folder,
                                          &upkeep->why);
         upkeep->is_listed = upkeep->err == ERR_OK;
-        upkeep->err =
-            upkeep->is_listed ? delete_some(upkeep, &upkeep->folder, &upkeep->why) : upkeep->err;
+        upkeep->err = upkeep->is_listed ? delete_unneeded(upkeep, &upkeep->folder, &upkeep->why)
+                                        : upkeep->err;
         upkeep->err = upkeep->err == ERR_OK ? make_room(upkeep, &upkeep->why) : upkeep->err;
-        upkeep->err = upkeep->err == ERR_OK ? merge_some(upkeep, &upkeep->why) : upkeep->err;
+        upkeep->err = upkeep->err == ERR_OK ? merge_once(upkeep, &upkeep->why) : upkeep->err;
         /* Uploads continue after a failure above: on a full disk they let files expire. */
         if (upkeep->is_listed && upkeep->may_upload && upkeep->err != ERR_AGAIN) {
             struct errbuf why = {{0}};
@@ -235,23 +252,27 @@ static void run_job(struct job *job)
 /* The job cannot log, because the log belongs to the loop's thread. */
 static void log_corruptions(struct upkeep *upkeep)
 {
-    for (size_t at = 0; at < upkeep->corruptions.len; at += sizeof(struct errbuf)) {
+    for (size_t offset = 0; offset < upkeep->corruptions.len; offset += sizeof(struct errbuf)) {
         struct errbuf why;
-        memcpy(&why, upkeep->corruptions.data + at, sizeof(why));
-        LOG_ERROR(upkeep->backup->log,
-                  "setting a corrupt backup file aside by renaming it with the suffix " CORRUPT_END,
-                  log_error(why.text));
+        memcpy(&why, upkeep->corruptions.data + offset, sizeof(why));
+        LOG_ERROR(
+            upkeep->backup->log,
+            "setting a corrupt backup file aside by renaming it with the suffix " CORRUPT_SUFFIX,
+            log_error(why.text));
     }
     buf_reset(&upkeep->corruptions);
 }
 
+/* Reports EVENT_FILES_LOST if the files no longer lead from the newest snapshot to the stored revision. Skips the
+ * check if the timeline or the snapshot has changed since the job began, or if a repair is already pending. */
 static void check_chain(struct upkeep *upkeep)
 {
     struct backup *backup = upkeep->backup;
     const struct backup_status *status = &backup->status;
     struct errbuf why = {{0}};
-    if (upkeep->stored == 0 || upkeep->timeline != status->timeline || backup->needed != 0 ||
-        upkeep->snapshot.ms != status->snapshot.ms || backup->is_stopping) {
+    if (upkeep->stored == 0 || upkeep->timeline != status->timeline ||
+        backup->required_snapshot != 0 || upkeep->snapshot.ms != status->snapshot.ms ||
+        backup->is_stopping) {
         return;
     }
     backup_folder_select(&upkeep->folder, upkeep->timeline);
@@ -264,7 +285,7 @@ static void check_chain(struct upkeep *upkeep)
     }
 }
 
-/* Files are uploaded in the order in which a restore needs them. */
+/* Counts the unsent files, and offers the oldest to the hook: that is the order in which a restore needs them. */
 static void offer_next(struct upkeep *upkeep)
 {
     struct backup *backup = upkeep->backup;
@@ -276,7 +297,7 @@ static void offer_next(struct upkeep *upkeep)
         status->unsent += !uploads_has(&status->uploads, &folder->all[i]);
     }
     if (first == folder->all_count) {
-        backup__trouble(backup, TROUBLE_HOOK, NULL);
+        backup__set_trouble(backup, TROUBLE_HOOK, NULL);
     } else if (upkeep->may_upload) {
         backup__report(
             backup, (struct backup_event){.kind = EVENT_UPLOAD_DUE, .file = &folder->all[first]});
@@ -294,7 +315,8 @@ static void on_done(struct job *job)
     backup->files_deleted += upkeep->deleted;
     upkeep->deleted = 0;
     if (upkeep->err != ERR_OK || upkeep->may_merge) {
-        backup__trouble(backup, TROUBLE_FOLDER, upkeep->err == ERR_OK ? NULL : upkeep->why.text);
+        backup__set_trouble(backup, TROUBLE_FOLDER,
+                            upkeep->err == ERR_OK ? NULL : upkeep->why.text);
     }
     if (upkeep->has_merge_failed) {
         upkeep->merge_due = loop_now(loop) + MERGE_PAUSE_NS;
@@ -307,14 +329,14 @@ static void on_done(struct job *job)
         }
     }
     backup_folder_fini(&upkeep->folder);
-    if (upkeep->is_wanted) {
+    if (upkeep->is_pass_pending) {
         backup__signal(backup, EVENT_UPKEEP_DUE);
     }
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static bool is_clock_settled(const struct backup *backup, mono_ns now)
+static bool is_past_step_pause(const struct backup *backup, mono_ns now)
 {
     int64_t keep_ms = backup->options.retention.all_ms;
     int64_t pause_ms = MIN(keep_ms, STEP_PAUSE_MS);
@@ -322,11 +344,11 @@ static bool is_clock_settled(const struct backup *backup, mono_ns now)
 }
 
 void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
-                  const struct backup_file *attempted)
+                  const struct backup_file *hook_file)
 {
     struct backup *backup = upkeep->backup;
     const struct backup_status *status = &backup->status;
-    upkeep->is_wanted = upkeep->is_running;
+    upkeep->is_pass_pending = upkeep->is_running;
     if (upkeep->is_running || backup->keeper == NULL) {
         return;
     }
@@ -335,16 +357,16 @@ void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
     mono_ns steady_since = backup->clock_steps == 0 ? backup->started : backup->stepped;
     upkeep->clock.uptime_ms = (int64_t)((now - steady_since) / NS_PER_MS);
     upkeep->clock.is_thinned = upkeep->volume.has_thinned && backup->clock_steps == 0;
-    upkeep->may_expire = is_clock_settled(backup, now);
+    upkeep->may_expire = is_past_step_pause(backup, now);
     upkeep->may_merge = now >= upkeep->merge_due && !backup->is_stopping;
     upkeep->has_merge_failed = false;
     upkeep->has_hook = status->has_hook;
     upkeep->deletes_sent = status->deletes_sent;
     upkeep->may_upload = status->has_hook && may_upload;
-    upkeep->attempted = *attempted;
+    upkeep->hook_file = *hook_file;
     const struct backup_file none = {0};
     upkeep->volume.thinning.uploading =
-        uploads_has(&status->uploads, attempted) ? none : *attempted;
+        uploads_has(&status->uploads, hook_file) ? none : *hook_file;
     upkeep->volume.thinning.uploads = status->has_hook ? &upkeep->uploads : NULL;
     volume_prepare(&upkeep->volume, backup);
     uploads_copy(&status->uploads, &upkeep->uploads);
@@ -361,7 +383,7 @@ bool upkeep_is_idle(const struct upkeep *upkeep)
     return !upkeep->is_running;
 }
 
-/* On a full disk no new file arrives, so the timer must free space. */
+/* Requests a pass periodically. On a full disk no new file arrives that would trigger one. */
 static void on_timer(struct timer *timer)
 {
     struct upkeep *upkeep = CONTAINER_OF(timer, struct upkeep, timer);

@@ -10,9 +10,10 @@ void upkeep_free(struct upkeep **upkeep); /* safe on NULL */
 /* Runs a maintenance pass, or reports EVENT_UPKEEP_DUE after the one that is in progress.
  *
  * The files of the timeline must lead at least to the revision `stored`; 0 skips that check. With `may_upload`, the
- * pass validates and reports the next file to upload. The file `attempted` stays until it is uploaded. */
+ * pass validates and reports the next file to upload. `hook_file`, the upload command's last file, stays until it is
+ * uploaded. */
 void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
-                  const struct backup_file *attempted);
+                  const struct backup_file *hook_file);
 bool upkeep_is_idle(const struct upkeep *upkeep);
 
 #endif

@@ -1,3 +1,14 @@
+/* Each job computes these sizes, and then deletes files (backup/thinning.h) until the backup fits the target:
+ *
+ *   room      the backup's files plus the volume's free space
+ *   capacity  the room, or the budget (--max-size) if that is less
+ *   reserve   what the next snapshot and a merge need
+ *   target    capacity - reserve
+ *   tail      the change files after the newest snapshot
+ *
+ * Without a budget, only snapshots that the other files can reproduce are deleted. With one, restore points go too.
+ * A daily point (the first snapshot of a day) first gets a notice: a countdown of three days in the ledger
+ * (backup/ledger.h), which the metrics show. The last state of a timeline, its newest snapshot and tail, stays. */
 #include "programs/backup_service/volume.h"
 
 #include "backup/joining.h"
@@ -6,9 +17,10 @@
 #include "programs/backup_service/forecast.h"
 
 #define UNLIMITED ((uint64_t)INT64_MAX)
-/* Some file systems report the space of a deleted file as free only later. */
-#define SETTLE_POLLS 30
+/* After a deletion, `room` is not lowered for this many polls: some file systems report freed space late. */
+#define ROOM_FREEZE_POLLS 30
 #define DAY_NS (86400 * NS_PER_SEC)
+/* The log warns if space will be short within this time. */
 #define WARNING_MS (90 * INT64_C(86400000))
 /* A longer time between two jobs does not count toward a notice, because the process was probably suspended. The alert
  * EtcdBackupDeletionAnnounced keeps firing for this long without a sample. */
@@ -16,10 +28,10 @@
 /* This many daily points can arrive while a notice runs. */
 #define NOTICE_POINTS 4
 /* The changes after the newest snapshot can neither expire nor be thinned out. If they filled the volume, no snapshot
- * could ever replace them. So one is taken when they exceed this fraction of the capacity. */
-#define TAIL_FRACTION 8
+ * could ever replace them. So one is taken when they exceed the capacity divided by this. */
+#define TAIL_DIVISOR 8
 
-static uint64_t minus(uint64_t a, uint64_t b)
+static uint64_t saturating_sub(uint64_t a, uint64_t b)
 {
     return a - MIN(a, b);
 }
@@ -33,7 +45,7 @@ void volume_fini(struct volume *volume)
 void volume_prepare(struct volume *volume, const struct backup *backup)
 {
     mono_ns now = env_now_mono(backup->env);
-    /* A notice runs only while the metrics show it, and by the monotonic clock. */
+    /* Count down the notices by the monotonic clock, and only while the metrics show them. */
     if (volume->is_measured && now - volume->prepared <= SUSPENDED_NS) {
         ledger_pass_time(&volume->thinning.ledger,
                          (int64_t)(now / NS_PER_MS - volume->prepared / NS_PER_MS));
@@ -41,7 +53,7 @@ void volume_prepare(struct volume *volume, const struct backup *backup)
     volume->prepared = now;
     volume->space = backup->status.space;
     volume->database_bytes = backup->database_bytes;
-    volume->may_shrink = now >= volume->room_is_due;
+    volume->may_shrink = now >= volume->room_frozen_until;
     volume->snapshot_ms = backup->status.snapshot.ms;
     volume->is_measured = volume->wants_snapshot = false;
     volume->thinning.counts = (struct thinning_counts){0};
@@ -65,10 +77,11 @@ static uint64_t part_bytes(struct backup_folder *folder, const char *name)
     return disk_stat(folder->disk, path, &info, NULL) == ERR_OK ? info.size : 0;
 }
 
-/* Another thread may be writing, renaming or deleting a snapshot. This order can count its bytes twice, but cannot miss
- * them, which would delete files needlessly. */
-static FALLIBLE measure(const struct backup_service_options *options, struct backup_folder *folder,
-                        uint64_t *room_out, struct errbuf *why)
+/* Measures the room: the files, the unfinished snapshots, and the free space. Another thread may be writing,
+ * renaming or deleting a snapshot. This order of steps can count its bytes twice, but cannot miss them, which would
+ * delete files needlessly. */
+static FALLIBLE measure_room(const struct backup_service_options *options,
+                             struct backup_folder *folder, uint64_t *room_out, struct errbuf *why)
 {
     int64_t before = options->free_bytes(options->ctx, options->path);
     uint64_t parts = part_bytes(folder, BACKUP_COMPRESSED_PART);
@@ -84,11 +97,13 @@ static FALLIBLE measure(const struct backup_service_options *options, struct bac
 
 /* In bytes. */
 struct demand {
-    uint64_t tail;    /* the changes after the newest snapshot */
-    uint64_t reserve; /* must be free now */
-    uint64_t coming;  /* must be free to keep recording until a notice has run out */
+    uint64_t tail;           /* the changes after the newest snapshot */
+    uint64_t reserve;        /* must be free now */
+    uint64_t notice_reserve; /* must be free to keep recording until a notice has run out */
 };
 
+/* Estimates the free space that the backup needs. A compressed snapshot is assumed to be as large as the last one,
+ * or else half the database. */
 static struct demand find_demand(const struct volume *volume, const struct backup *backup,
                                  const struct backup_folder *folder)
 {
@@ -104,17 +119,19 @@ static struct demand find_demand(const struct volume *volume, const struct backu
     /* The download, its compressed copy and a merged file can exist together. A quarter is added for growth. */
     uint64_t download = (volume->database_bytes + compressed) / 4 * 5;
     uint64_t snapshot = backup->options.compresses ? compressed : volume->database_bytes;
-    /* `coming` assumes the largest tail and merge. With their present sizes, each snapshot would withdraw notices. */
+    /* `notice_reserve` assumes the largest tail and merge. With their present sizes, each snapshot would withdraw
+     * notices. */
     return (struct demand){.tail = tail,
                            .reserve = download + MIN(changes, volume->merge_bytes),
-                           .coming = download + volume->merge_bytes + NOTICE_POINTS * snapshot +
-                                     minus(volume->space.capacity / TAIL_FRACTION, tail)};
+                           .notice_reserve =
+                               download + volume->merge_bytes + NOTICE_POINTS * snapshot +
+                               saturating_sub(volume->space.capacity / TAIL_DIVISOR, tail)};
 }
 
 /* Updates the space forecast. `long_term_bytes` is the size of the daily points and the last states. */
-static void predict(struct volume *volume, const struct backup *backup,
-                    const struct backup_folder *folder, struct retention_clock clock,
-                    uint64_t reserve, uint64_t long_term_bytes)
+static void update_forecast(struct volume *volume, const struct backup *backup,
+                            const struct backup_folder *folder, struct retention_clock clock,
+                            uint64_t reserve, uint64_t long_term_bytes)
 {
     const struct thinning *thinning = &volume->thinning;
     struct backup_space *space = &volume->space;
@@ -127,18 +144,20 @@ static void predict(struct volume *volume, const struct backup *backup,
         forecast.needed = space->size;
     }
     if (deletes_for_space) {
-        /* Only the files that cannot be deleted now matter. The margin gives time to react. */
+        /* Space is short if a notice is running, the target was missed, or the files that cannot be deleted now come
+         * close to it. The margin gives time to react. */
         uint64_t kept = thinning->may_lose_points ? long_term_bytes : space->size;
         bool is_short = thinning->ledger.count > 0 || space->size > thinning->target ||
-                        kept + space->capacity / TAIL_FRACTION > thinning->target;
+                        kept + space->capacity / TAIL_DIVISOR > thinning->target;
         forecast.full_in_ms = is_short ? 0 : INT64_MAX;
     }
     space->needed = forecast.needed == UINT64_MAX ? UINT64_MAX : forecast.needed + reserve;
     space->full_in_ms = forecast.full_in_ms;
 }
 
-/* Release 0.4 has no ledger, and did not enforce every budget. An upgrade must not delete what it kept without notice.
- * The tolerance is for a backup at its target, which varies with the free space. */
+/* Starts the grace period, in which no restore point is deleted, if a backup without a ledger exceeds its target.
+ * Release 0.4 had no ledger and did not enforce every budget, and an upgrade must not delete its files without
+ * notice. The tolerance of 1/64 is for a backup at its target, which varies with the free space. */
 static void update_grace(struct volume *volume, const struct backup *backup, uint64_t size)
 {
     struct thinning *thinning = &volume->thinning;
@@ -161,28 +180,30 @@ FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
     bool has_deleted = thinning->counts.redundant + thinning->counts.lost > 0;
     uint64_t size = backup_folder_bytes(folder);
     uint64_t room = 0;
-    TRY(measure(&backup->options, folder, &room, why));
+    TRY(measure_room(&backup->options, folder, &room, why));
     volume->room = volume->may_shrink && !has_deleted ? room : MAX(room, volume->room);
     uint64_t capacity = MIN(volume->room, has_budget ? volume->space.max_size : UNLIMITED);
     volume->space.capacity = capacity;
-    /* A backup that exceeds its budget must not stop merging, or take a snapshot after every write. */
+    /* Scale the limits by the actual size if that is larger, so that a backup over its budget neither stops merging
+     * nor takes a snapshot after every write. */
     uint64_t scale = MAX(capacity, size);
     volume->merge_bytes = MIN(JOINING_BYTES_MAX, scale / 16);
     struct demand demand = find_demand(volume, backup, folder);
-    volume->wants_snapshot = demand.tail > scale / TAIL_FRACTION;
-    thinning->target = minus(capacity, demand.reserve);
+    volume->wants_snapshot = demand.tail > scale / TAIL_DIVISOR;
+    thinning->target = saturating_sub(capacity, demand.reserve);
     update_grace(volume, backup, size);
     thinning->may_lose_points = has_budget && ledger->grace_ms == 0;
+    /* Files that are not uploaded yet are spared while only the budget is exceeded, not the volume. */
     thinning->awaits_uploads = size + demand.reserve <= volume->room;
     enum err err = thinning_run(thinning, folder, why);
-    uint64_t long_term_bytes =
-        thinning_announce(ledger, folder, has_budget ? minus(capacity, demand.coming) : UNLIMITED);
-    predict(volume, backup, folder, clock, demand.reserve, long_term_bytes);
-    /* While no snapshot fits, changes must not take the last of the volume. They could never be deleted, so there would
-     * be no space for a snapshot even after a flooded database has shrunk again. */
-    volume->is_full = has_budget && minus(volume->room, volume->space.size) <
-                                        MIN(volume->database_bytes, scale / TAIL_FRACTION);
-    /* The next job tries again, and a restart before that only prolongs the notices. */
+    uint64_t long_term_bytes = thinning_announce(
+        ledger, folder, has_budget ? saturating_sub(capacity, demand.notice_reserve) : UNLIMITED);
+    update_forecast(volume, backup, folder, clock, demand.reserve, long_term_bytes);
+    /* Pause recording when the free space falls below one snapshot, or one full tail if that is less. Further
+     * changes could never be deleted, so no snapshot would fit even after the database has shrunk again. */
+    volume->is_full = has_budget && saturating_sub(volume->room, volume->space.size) <
+                                        MIN(volume->database_bytes, scale / TAIL_DIVISOR);
+    /* Ignore an error: the next job tries again, and a restart before that only prolongs the notices. */
     (void)!ledger_write(ledger, folder, NULL);
     return err;
 }
@@ -291,20 +312,20 @@ void volume_report(struct volume *volume, struct backup *backup)
     }
     log_deletions(volume, backup);
     if (volume->is_full != (backup->troubles[TROUBLE_VOLUME] != NULL)) {
-        backup__trouble(backup, TROUBLE_VOLUME,
-                        volume->is_full
-                            ? "recording is paused, because the volume has no space for a snapshot"
+        backup__set_trouble(
+            backup, TROUBLE_VOLUME,
+            volume->is_full ? "recording is paused, because the volume has no space for a snapshot"
                             : NULL);
         backup__signal(backup, EVENT_SPACE_CHANGED);
     }
-    /* One request suffices, because a failed snapshot is retried with a backoff. */
+    /* Request a snapshot once per tail, because a failed one is retried with a backoff. */
     if (volume->wants_snapshot && volume->snapshot_ms == backup->status.snapshot.ms &&
-        volume->hurried_ms != volume->snapshot_ms && backup->state == BACKUP_RECORDING) {
-        volume->hurried_ms = volume->snapshot_ms;
+        volume->requested_snapshot_ms != volume->snapshot_ms && backup->state == BACKUP_RECORDING) {
+        volume->requested_snapshot_ms = volume->snapshot_ms;
         backup__signal(backup, EVENT_SNAPSHOT_DUE);
     }
     if (deleted > 0 && volume->may_shrink) {
-        volume->room_is_due = now + SETTLE_POLLS * backup->poll_ns;
+        volume->room_frozen_until = now + ROOM_FREEZE_POLLS * backup->poll_ns;
     }
     volume->has_thinned = volume->has_thinned || deleted > 0;
     backup->files_deleted += deleted;

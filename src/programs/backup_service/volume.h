@@ -17,16 +17,16 @@ struct volume {
     /* The bytes that the volume allows the backup, including its existing files. */
     uint64_t room;
     /* `room` may not shrink before this time, because freed space can be reported late. */
-    mono_ns room_is_due;
-    mono_ns prepared; /* when the last job began */
-    bool has_ledger;
-    bool is_ledger_new; /* The directory had none, and no job has measured it yet. */
-    bool is_full;
-    bool may_shrink;
-    bool is_measured;
-    bool wants_snapshot;
-    int64_t snapshot_ms; /* of the newest snapshot when the job began */
-    int64_t hurried_ms;  /* its value at the last EVENT_SNAPSHOT_DUE */
+    mono_ns room_frozen_until;
+    mono_ns prepared;              /* when the last job began */
+    bool has_ledger;               /* thinning.ledger has been read */
+    bool is_ledger_new;            /* The directory had none, and no job has measured it yet. */
+    bool is_full;                  /* recording must pause for lack of space */
+    bool may_shrink;               /* the job may lower `room` */
+    bool is_measured;              /* the job has made a forecast, which needs a snapshot */
+    bool wants_snapshot;           /* the changes after the newest snapshot are too large */
+    int64_t snapshot_ms;           /* of the newest snapshot when the job began */
+    int64_t requested_snapshot_ms; /* `snapshot_ms` at the last EVENT_SNAPSHOT_DUE */
     /* Space is reported as short until this time, because revisions within --keep were deleted. */
     mono_ns short_until;
     mono_ns logged[2]; /* when the forecast was last logged: [0] as sufficient, [1] as short */

@@ -400,7 +400,7 @@ static void stop(void)
     if (world.upkeep != NULL) {
         executor_close(&world.backup.keeper);
         upkeep_free(&world.upkeep);
-        backup__trouble(&world.backup, TROUBLE_VOLUME, NULL);
+        backup__set_trouble(&world.backup, TROUBLE_VOLUME, NULL);
     }
 }
 

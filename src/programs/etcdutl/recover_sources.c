@@ -176,7 +176,7 @@ static FALLIBLE restore_trial(struct recovery *recovery, struct selection *selec
         .is_temporary = true,
     };
     enum err err = restore_run(&options, why);
-    buf_fini(&findings.guessed_leases);
+    buf_fini(&findings.default_ttl_leases);
     return err;
 }
 

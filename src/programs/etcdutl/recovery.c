@@ -67,8 +67,8 @@ FALLIBLE recovery_replay(struct recovery *recovery, struct errbuf *why)
 
 void recovery_report_doubts(struct recovery *recovery)
 {
-    for (size_t i = 0; i < recovery->local.doubt_count; i++) {
-        outcome_omit(recovery->ctl, "%s.", recovery->local.doubts[i].text);
+    for (size_t i = 0; i < recovery->local.warning_count; i++) {
+        outcome_omit(recovery->ctl, "%s.", recovery->local.warnings[i].text);
     }
 }
 

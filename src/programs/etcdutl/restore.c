@@ -242,7 +242,7 @@ static FALLIBLE restore_to_point(struct ctl *ctl, struct restore_point *point,
     enum err err = restore_run(&options, why);
     progress_end(options.ctx);
     if (err == ERR_OK) {
-        mention_leases(ctl, &findings.guessed_leases);
+        mention_leases(ctl, &findings.default_ttl_leases);
         if (report.alarms.len > 0) {
             outcome_note(ctl, "the snapshot had active alarms, which were cleared: %s.",
                          buf_cstr(&report.alarms));
@@ -257,7 +257,7 @@ static FALLIBLE restore_to_point(struct ctl *ctl, struct restore_point *point,
         restore_point_offer_older_users(ctl, why);
     }
     buf_fini(&report.alarms);
-    buf_fini(&findings.guessed_leases);
+    buf_fini(&findings.default_ttl_leases);
     timeline_fini(&times);
     return err;
 }

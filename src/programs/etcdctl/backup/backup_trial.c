@@ -41,7 +41,7 @@ static enum err restore(const void *ctx, struct restore_point *point, struct err
     enum err err = restore_run(&options, why);
     log_level_set(ctl->log_core, level);
     disk_remove_tree(ctl->env->disk, trials->data_dir);
-    buf_fini(&findings.guessed_leases);
+    buf_fini(&findings.default_ttl_leases);
     if (err == ERR_OK) {
         trials->on_restored(trials->ctx, point->chain.snapshot);
     }

@@ -270,7 +270,7 @@ static FALLIBLE restore_span(struct verification *v, const struct backup_span *s
     v->extent = NO_EXTENT;
     enum err err =
         span->first->last == span->last ? ERR_OK : backup_replay_run(&replay, &findings, why);
-    buf_fini(&findings.guessed_leases);
+    buf_fini(&findings.default_ttl_leases);
     return err;
 }
 
