@@ -639,7 +639,7 @@ static enum status judge_removal(struct machine_state *leader, member_id id)
     struct server_request request = {.arena = &arena};
     sim_enter(host_of(leader));
     arena_init(&arena);
-    enum status status = roster_judge_removal(server_of(leader), &request, id);
+    enum status status = roster_check_removal(server_of(leader), &request, id);
     arena_fini(&arena);
     sim_leave(host_of(leader));
     return status;

@@ -92,7 +92,8 @@ GROWTH_CASE(resynchronization, .prepare = fill_state, .run = repair_follower, .n
 static void fence_follower(struct growth *g)
 {
     corrupt_follower(g);
-    assert_true(member_status_has_kept_data(cluster_server(&g->cluster, g->cluster.followers[0])));
+    assert_true(
+        member_status_has_safety_copy(cluster_server(&g->cluster, g->cluster.followers[0])));
 }
 GROWTH_CASE(safety_copy, .prepare = fill_state, .run = fence_follower, .n = 200, .members = 3,
             .tasks = {&safety_copy_task})

@@ -56,7 +56,7 @@ TEST(comparison_leader, the_verdict_needs_a_majority_of_voters_and_copies_count_
         uint64_t hashes[128] = {['o'] = check(), ['x'] = OTHER, ['y'] = THIRD};
         (void)member_status_report(stage.server, EVIDENCE_LIKE_MAJORITY, NULL);
         if (row[SELF] == 'O') {
-            member_status_on_copy(stage.server);
+            member_status_mark_leader_copy(stage.server);
         }
         for (enum who who = ANN; who <= CAT; who++) {
             report(who, strchr("OX", row[who]) != NULL ? REPORT_IS_COPY : 0,
@@ -150,7 +150,7 @@ TEST(comparison_leader, a_new_leader_checks_again_if_it_knows_of_a_dispute_or_ha
         fake.of[BOB].extensions.notice.flags |= cause == DISPUTE ? NOTICE_DISPUTED : 0;
         stage_elect(BOB);
         if (cause == COPY) {
-            member_status_on_copy(stage.server);
+            member_status_mark_leader_copy(stage.server);
         }
         stage_elect(SELF);
         stage_ticks(2);

@@ -38,11 +38,11 @@ TEST(comparison, another_digest_holds_linearizable_reads_until_the_majority_conf
     stage_open_follower(3, NULL);
     assert_int_equal(report().flags, REPORT_PRESENT | REPORT_SAME_DIGEST);
     assert_false(holds_reads());
-    assert_false(comparison_has_doubt(stage.server));
+    assert_false(comparison_suspects_difference(stage.server));
     for (int round = 0; round < 2; round++) {
         stage.digest_offset = 1;
         assert_int_equal(report().flags, REPORT_PRESENT | REPORT_WANTS_CHECK);
-        assert_true(comparison_has_doubt(stage.server));
+        assert_true(comparison_suspects_difference(stage.server));
         assert_true(holds_reads());
         assert_string_equal(world_get(&stage.world, "k", true), "");
         uint64_t own = check(0);
@@ -101,7 +101,7 @@ TEST(comparison, only_a_verdict_or_a_dispute_over_known_digests_fences)
         assert_int_equal(stage_metric("etcdc_server_data_disputed"), is_disputed);
         assert_int_equal(stage_logged("and no majority of members agrees"), is_disputed);
         assert_int_equal(comparison_error(stage.server) == NULL, is_sound && !is_disputed);
-        assert_true(comparison_has_doubt(stage.server));
+        assert_true(comparison_suspects_difference(stage.server));
 
         stage_restart(NULL);
         assert_int_equal(stage_state().data, cases[i].result);
@@ -263,9 +263,9 @@ TEST(comparison, a_copied_database_says_so_across_restarts_until_a_majority_conf
     stage.digest_offset = 1;
     notice->verdict = OTHER;
     assert_true(reports(REPORT_FENCED));
-    member_status_on_copy(stage.server);
+    member_status_mark_leader_copy(stage.server);
     member_status_on_install(stage.server);
-    assert_false(comparison_has_doubt(stage.server));
+    assert_false(comparison_suspects_difference(stage.server));
     stage.digest_offset = 0;
     const uint64_t copy = REPORT_PRESENT | REPORT_SAME_DIGEST | REPORT_WANTS_CHECK | REPORT_IS_COPY;
     assert_int_equal(report().flags, copy);
@@ -278,7 +278,7 @@ TEST(comparison, a_copied_database_says_so_across_restarts_until_a_majority_conf
         stage_restart(NULL);
         stage_elect(ANN);
         assert_false(reports(REPORT_IS_COPY));
-        member_status_on_copy(stage.server);
+        member_status_mark_leader_copy(stage.server);
     }
     stage_close();
 }

@@ -3,9 +3,9 @@
  *   --initial-root-password-file   in a new cluster: creates root, and enables authentication
  *   --join-user=root               the same with the join password, if that flag is absent. Hosts that have all lost their
  *                                  data would otherwise bootstrap a cluster without authentication
- *   the same with --join-cert      and --client-cert-auth, but no password: root gets none, and logs in by certificate
- *   member/root-password           sets root's password once (storage/password_file.h). With the first flag it also enables
- *                                  authentication, which a restored cluster may lack
+ *   --join-user=root, no password  with --join-cert and --client-cert-auth: root gets none, and logs in by certificate
+ *   member/root-password           a "reset": sets root's password once (storage/password_file.h). With the first
+ *                                  flag it enables authentication too, which a restored cluster may lack
  *
  * Each step is an ordinary request that follows from the replicated state. So a restart continues where a crash has
  * interrupted, and if several members take the same step, only the first has an effect.
@@ -42,18 +42,19 @@ enum root_state {
     ROOT_DONE,
 };
 
-/* The progress of member/root-password. */
+/* The state of a reset: there is no file, the file is too old, or its hash is still to be written to root, or has
+ * been. */
 enum root_reset { RESET_NONE, RESET_EXPIRED, RESET_PENDING, RESET_STORED };
 
 struct root_user {
     struct server *server;
     struct arena arena;
     char *hash; /* in base64; NULL until the setup of a new cluster, or a reset, has begun */
-    const char *requested; /* the hash of the reset */
-    const char *replaces;  /* root's hash when the reset was requested; NULL: unknown */
-    const char *path;      /* of the password for a new cluster, or "" */
-    const char *password;  /* that password if it has no file, or NULL */
-    bool is_locked;        /* Root is to have no password. */
+    const char *reset_hash;        /* the hash of the reset */
+    const char *hash_before_reset; /* root's hash when the reset was requested; NULL: unknown */
+    const char *path;              /* of the password for a new cluster, or "" */
+    const char *password;          /* that password if it has no file, or NULL */
+    bool is_locked;                /* Root is to get LOCKED_HASH instead of a password. */
     enum root_reset reset;
     enum root_state state;
     mono_ns next_at;
@@ -66,14 +67,16 @@ static bool has_password_flag(const struct server *server)
     return server->config->initial_root_password_file[0] != 0;
 }
 
-static bool lacks_authentication(const struct server *server)
+/* Returns true if the flags call for authentication, and it is not enabled. */
+static bool must_enable_auth(const struct server *server)
 {
     const struct root_user *root = server->tasks->root_user;
     return (root->path[0] != 0 || root->password != NULL) && !server_auth_is_enabled(server);
 }
 
-/* A cluster is new if no key was ever written, and our steps explain its auth revision. `auth disable` raises that
- * revision, so a flag that stays in place does not undo it. */
+/* Returns true if no key was ever written, and the setup's own steps explain the auth revision: it starts at 1, and
+ * adding the user, the role and the grant each raise it by one. `auth disable` raises it too, so a flag that stays
+ * in place does not enable authentication again. Once the setup has begun, keys no longer matter. */
 static bool is_new_cluster(const struct root_user *root)
 {
     const struct machine *machine = root->server->machine;
@@ -88,10 +91,10 @@ bool root_user_holds_clients(const struct server *server)
 {
     const struct root_user *root = server->tasks->root_user;
     return root->state != ROOT_DONE &&
-           (root->reset != RESET_NONE || (lacks_authentication(server) && is_new_cluster(root)));
+           (root->reset != RESET_NONE || (must_enable_auth(server) && is_new_cluster(root)));
 }
 
-static void keep_hash(struct root_user *root, struct slice hash)
+static void set_hash(struct root_user *root, struct slice hash)
 {
     struct buf text = {0};
     base64_encode(hash, &text);
@@ -117,6 +120,7 @@ static bool begin_setup(struct root_user *root)
     const char *password = root->password;
     const char *hash = NULL;
     struct errbuf why;
+    /* The v2 store has its keys under /1, and its users and roles under /2. */
     if (has_v2_entries(server->machine, SLICE("/1")) ||
         has_v2_entries(server->machine, SLICE("/2"))) {
         return false;
@@ -125,7 +129,7 @@ static bool begin_setup(struct root_user *root)
         if (user != NULL && !slice_eq_str(pb_bytes(user->password), LOCKED_HASH)) {
             return false;
         }
-        keep_hash(root, SLICE(LOCKED_HASH));
+        set_hash(root, SLICE(LOCKED_HASH));
         return true;
     }
     enum err err = ERR_OK;
@@ -149,7 +153,7 @@ static bool begin_setup(struct root_user *root)
     if (user != NULL && !password_matches(password, pb_bytes(user->password))) {
         return false;
     }
-    keep_hash(root, user == NULL ? slice_str(hash) : pb_bytes(user->password));
+    set_hash(root, user == NULL ? slice_str(hash) : pb_bytes(user->password));
     return true;
 }
 
@@ -179,16 +183,18 @@ static void submit(struct root_user *root, enum request_kind kind, const void *m
     server_submit_own(root->server, &root->request);
 }
 
-/* Compatibility: etcd 3.4 ignores the hash, and would accept an empty password. A random one locks the account there. */
-static char *draw_decoy(struct root_user *root)
+/* Returns a random password to send beside the hash. Compatibility: etcd 3.4 ignores the hash, and would accept an
+ * empty password; a random one locks the account there. */
+static char *random_password(struct root_user *root)
 {
     uint64_t random[2];
     env_random(root->server->options.env, random, sizeof(random));
     return arena_printf(&root->request_arena, "%016" PRIx64 "%016" PRIx64, random[0], random[1]);
 }
 
-/* Returns false if no step is left. */
-static bool take_step(struct root_user *root)
+/* Submits the first request that is still needed: add root, set its password, add the role, grant it, enable
+ * authentication. Returns false if none is left. */
+static bool submit_next_step(struct root_user *root)
 {
     const struct auth *auth = root->server->machine->auth;
     const Authpb__User *user = auth_user(auth, SLICE(AUTH_ROOT));
@@ -199,7 +205,7 @@ static bool take_step(struct root_user *root)
         Etcdserverpb__AuthUserAddRequest *add =
             pb_new(arena, &etcdserverpb__auth_user_add_request__descriptor);
         add->name = name;
-        add->password = draw_decoy(root);
+        add->password = random_password(root);
         add->hashedpassword = root->hash;
         submit(root, REQUEST_USER_ADD, add);
     } else if (auth_is_passwordless(user)) {
@@ -215,10 +221,10 @@ static bool take_step(struct root_user *root)
         Etcdserverpb__AuthUserChangePasswordRequest *change =
             pb_new(arena, &etcdserverpb__auth_user_change_password_request__descriptor);
         change->name = name;
-        change->password = draw_decoy(root);
+        change->password = random_password(root);
         change->hashedpassword = root->hash;
         submit(root, REQUEST_USER_PASSWORD, change);
-    } else if (!lacks_authentication(root->server)) {
+    } else if (!must_enable_auth(root->server)) {
         return false;
     } else if (auth_role(auth, SLICE(AUTH_ROOT)) == NULL) {
         Etcdserverpb__AuthRoleAddRequest *add =
@@ -242,10 +248,12 @@ static bool is_superseded(const struct root_user *root)
 {
     const Authpb__User *user = auth_user(root->server->machine->auth, SLICE(AUTH_ROOT));
     struct slice present = user == NULL ? SLICE_EMPTY : pb_bytes(user->password);
-    return root->replaces != NULL && root->reset != RESET_STORED &&
-           !slice_eq_str(present, root->replaces) && !slice_eq_str(present, root->requested);
+    return root->hash_before_reset != NULL && root->reset != RESET_STORED &&
+           !slice_eq_str(present, root->hash_before_reset) &&
+           !slice_eq_str(present, root->reset_hash);
 }
 
+/* Deletes member/root-password, and logs the outcome. */
 static void finish_reset(const struct root_user *root)
 {
     const struct server *server = root->server;
@@ -276,10 +284,10 @@ static bool has_work(const struct root_user *root)
            root_user_holds_clients(root->server);
 }
 
-static enum root_state decide(struct root_user *root)
+static enum root_state on_starting(struct root_user *root)
 {
-    /* However late a restored cluster starts, it must not stay without authentication. */
-    if (root->reset == RESET_EXPIRED && lacks_authentication(root->server)) {
+    /* Use even an expired reset if a restored cluster would otherwise stay without authentication. */
+    if (root->reset == RESET_EXPIRED && must_enable_auth(root->server)) {
         root->reset = RESET_PENDING;
     }
     if (!has_work(root)) {
@@ -291,20 +299,20 @@ static enum root_state decide(struct root_user *root)
     return begin_setup(root) ? ROOT_STEPPING : ROOT_FINISHING;
 }
 
-static enum root_state step(struct root_user *root)
+static enum root_state on_stepping(struct root_user *root)
 {
     if (!has_work(root)) {
         return ROOT_FINISHING;
     }
-    return take_step(root) ? ROOT_REQUESTING : ROOT_FINISHING;
+    return submit_next_step(root) ? ROOT_REQUESTING : ROOT_FINISHING;
 }
 
-static enum root_state finish(struct root_user *root)
+static enum root_state on_finishing(struct root_user *root)
 {
     const struct server *server = root->server;
     if (root->reset != RESET_NONE) {
         finish_reset(root);
-    } else if (lacks_authentication(server)) {
+    } else if (must_enable_auth(server)) {
         LOG_WARN(&server->log,
                  has_password_flag(server)
                      ? "authentication is disabled; ignoring --initial-root-password-file, "
@@ -318,14 +326,14 @@ static enum root_state finish(struct root_user *root)
 
 /* Each action returns the next state. ROOT_REQUESTING waits for its response, and ROOT_DONE is final. */
 static enum root_state (*const actions[ROOT_DONE + 1])(struct root_user *root) = {
-    [ROOT_STARTING] = decide, [ROOT_STEPPING] = step, [ROOT_FINISHING] = finish};
+    [ROOT_STARTING] = on_starting, [ROOT_STEPPING] = on_stepping, [ROOT_FINISHING] = on_finishing};
 
-/* A member that has published has applied everything that was committed before its start. */
+/* Runs the state machine once this member has published, and so has applied everything committed before its start. */
 static void root_user_tick(struct server *server)
 {
     struct root_user *root = server->tasks->root_user;
     while (actions[root->state] != NULL && server->has_published &&
-           loop_now(server->loop) >= root->next_at && !releases_is_on_trial(server)) {
+           loop_now(server->loop) >= root->next_at && !releases_is_trial_learner(server)) {
         root->state = actions[root->state](root);
     }
 }
@@ -341,7 +349,8 @@ static bool is_reset_expired(const struct server *server)
            info.written_ns + RESET_LIFETIME_NS < (uint64_t)env_now_wall(env);
 }
 
-/* A pipe has the size 0. The join may have consumed it. */
+/* With --join-user=root, takes root's password from the join flags. An empty file or a pipe, which has size 0 and
+ * which the join may have consumed, gives an empty password that begin_setup() rejects. */
 static void use_join_password(struct root_user *root)
 {
     const struct config *config = root->server->config;
@@ -383,12 +392,12 @@ static void root_user_load(struct server *server)
     }
     enum err err =
         password_file_load_reset(server->options.env->disk, config_member_dir(server->config),
-                                 &root->arena, &root->requested, &root->replaces, &why);
+                                 &root->arena, &root->reset_hash, &root->hash_before_reset, &why);
     if (err == ERR_OK) {
         root->reset = is_reset_expired(server) ? RESET_EXPIRED : RESET_PENDING;
-        keep_hash(root, slice_str(root->requested));
+        set_hash(root, slice_str(root->reset_hash));
     } else if (err != ERR_NOT_FOUND && err != ERR_CORRUPT && err != ERR_PERM &&
-               !lacks_authentication(server)) {
+               !must_enable_auth(server)) {
         /* A disk error does not show that the file exists, and no client depends on it. */
         LOG_WARN(&server->log, "cannot check for a reset of root's password", log_error(why.text));
     } else if (err != ERR_NOT_FOUND) {

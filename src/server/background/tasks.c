@@ -72,7 +72,8 @@ struct task_turns {
     turn_fn *end[ARRAY_LEN(tasks) + 1];
 };
 
-static void add(turn_fn **functions, turn_fn *function)
+/* Appends `function` to a NULL-terminated array; a NULL function adds nothing. */
+static void append_callback(turn_fn **functions, turn_fn *function)
 {
     while (*functions != NULL) {
         functions++;
@@ -80,7 +81,7 @@ static void add(turn_fn **functions, turn_fn *function)
     *functions = function;
 }
 
-static void call(turn_fn *const *functions, struct server *server)
+static void call_all(turn_fn *const *functions, struct server *server)
 {
     for (; *functions != NULL; functions++) {
         (*functions)(server);
@@ -101,10 +102,10 @@ void background_open(struct server *server)
     list_init(&server->tasks->deliveries);
     server->tasks->task_turns = BACKGROUND_NEW(server, struct task_turns);
     for (size_t i = 0; i < ARRAY_LEN(tasks); i++) {
-        add(server->tasks->task_turns->begin, tasks[i]->turn_begin);
-        add(server->tasks->task_turns->middle, tasks[i]->turn);
-        add(server->tasks->task_turns->late, tasks[i]->turn_late);
-        add(server->tasks->task_turns->end, tasks[i]->turn_end);
+        append_callback(server->tasks->task_turns->begin, tasks[i]->turn_begin);
+        append_callback(server->tasks->task_turns->middle, tasks[i]->turn);
+        append_callback(server->tasks->task_turns->late, tasks[i]->turn_late);
+        append_callback(server->tasks->task_turns->end, tasks[i]->turn_end);
     }
     DO_ALL(server, open);
 }
@@ -121,22 +122,22 @@ void background_start(struct server *server)
 
 void background_turn_begin(struct server *server)
 {
-    call(server->tasks->task_turns->begin, server);
+    call_all(server->tasks->task_turns->begin, server);
 }
 
 void background_turn(struct server *server)
 {
-    call(server->tasks->task_turns->middle, server);
+    call_all(server->tasks->task_turns->middle, server);
 }
 
 void background_turn_late(struct server *server)
 {
-    call(server->tasks->task_turns->late, server);
+    call_all(server->tasks->task_turns->late, server);
 }
 
 void background_turn_end(struct server *server)
 {
-    call(server->tasks->task_turns->end, server);
+    call_all(server->tasks->task_turns->end, server);
 }
 
 void background_tick(struct server *server)

@@ -1,18 +1,22 @@
 /* Records which revision was current when, for clients that request the state as of a time.
  *
- * Each member keeps its own points (state/timeline.h), by its own clock, in memory and in the file
- * member/times (docs/internals/formats/times.md). They are not replicated.
+ * The record is a timeline of "points" (state/timeline.h). A point {ms, revision, confirmed_ms} says that the cluster
+ * had at least `revision` at `ms`, and at most `revision` at `confirmed_ms`. Each member keeps its own timeline, by
+ * its own clock, in memory and in the file member/times (docs/internals/formats/times.md). It is not replicated.
  *
  * A member that is paused, cut off or slow applies writes late, and cannot detect that from heartbeats,
- * which may have waited in a socket. Only a round trip proves that it is up to date. So it requests a
- * read index every second: once it has applied that index, no member can have had a higher revision
- * at the time of the request. A revision gets a point only if such a confirmation is recent, so a
- * stall leaves a gap between two points, which clients of every release recognize.
+ * which may have waited in a socket. Only a round trip proves that it is up to date:
+ *
+ *   1. Every second, it requests a read index: request_confirmation().
+ *   2. Once it has applied that index, no member can have had a higher revision at the time of the request. That
+ *      time becomes `confirmed_ms`: observe_store(). The only member of a cluster needs this just once.
+ *   3. The current revision gets a point only if such a confirmation is recent: record_points(). A stall thus
+ *      leaves a gap between two points, which clients of every release recognize.
  *
  * The requests bypass the queue of reads, where a client's read would wait for their round trip.
  * They are sent at whole seconds of the wall clock, so that all members sample the same moments.
  *
- * A step of the wall clock shows that it was wrong before or is wrong now. The member then distrusts
+ * A jump ("step") of the wall clock shows that it was wrong before or is wrong now. The member then distrusts
  * the points since the previous step, and clients compare its present clock with their own. If the
  * next step returns to the former clock, as after a boot with a wrong one, its points are valid again.
  *
@@ -46,7 +50,7 @@
 #define CLOCK_CHECK_NS (100 * NS_PER_MS)
 /* The pause after a failed write. A retry rewrites the whole file, which should not happen for each point on a full
  * disk. */
-#define FAILURE_NS (60 * NS_PER_SEC)
+#define WRITE_RETRY_NS (60 * NS_PER_SEC)
 
 /* A period without a step of the wall clock. */
 struct steady_clock {
@@ -60,20 +64,22 @@ struct timekeeper {
     struct timeline timeline;
     struct timer timer;      /* expires at the next whole second */
     const struct mvcc *mvcc; /* the store last seen; it changes when a snapshot is installed */
-    int64_t seen;            /* the store's revision in the last turn */
+    int64_t seen_revision;   /* the store's revision in the last turn */
     int64_t seen_ms;         /* when this member applied that revision */
     int64_t compacted;       /* Points up to this revision have been dropped. */
     mono_ns saved_at;        /* when a point was last queued for the file */
     bool is_last_unsaved;    /* The last point only extends a quiet period, and is not queued. */
 
-    int64_t confirmed_ms; /* At this time no member had a revision above `seen`; 0: unknown. */
-    bool is_alone;        /* It was confirmed as the only member, which needs no more proof. */
+    /* At this time no member had a revision above `seen_revision`; 0: unknown. */
+    int64_t confirmed_ms;
+    /* It has been confirmed as the only member, and needs no further read index. */
+    bool is_alone;
     uint64_t id;          /* distinguishes responses to this process from those to an earlier one */
     mono_ns leader_since; /* identifies the leader of the last read index request */
     raft_index index;     /* the read index that has to be applied next */
-    int64_t index_ms;     /* when `index` was requested; 0 if there is none */
+    int64_t index_requested_ms; /* when `index` was requested; 0 if there is none */
 
-    struct steady_clock clock;
+    struct steady_clock clock; /* the current period */
     mono_ns clock_read_at;
     struct steady_clock former_clock; /* before the last step */
     struct timeline former_timeline;  /* before the last step; empty if there was none */
@@ -81,13 +87,13 @@ struct timekeeper {
     /* The state of member/times. */
     bool is_outdated; /* The file has points that were revised since. */
     char *path;
-    struct file *file;  /* NULL: the file must be rewritten */
-    uint64_t size;      /* of the file's valid prefix */
-    struct buf pending; /* encoded points that wait for the next write */
-    bool is_writing;
+    struct file *file;        /* NULL: the file must be rewritten */
+    uint64_t size;            /* of the file's valid prefix */
+    struct buf pending;       /* encoded points that wait for the next write */
+    bool is_writing;          /* A job has been prepared, and has not finished. */
     bool awaits_wal;          /* The job waits until the WAL has `writing_index`. */
     raft_index writing_index; /* the entry that covers the points being written */
-    bool has_failed;
+    bool has_failed;          /* The last write has failed, at `failed_at`. */
     mono_ns failed_at;
     struct job job; /* The job owns the fields below while it runs. */
     struct buf writing;
@@ -133,7 +139,7 @@ static void write_run(struct job *job)
 }
 
 /* Puts all points into `out`. */
-static void write_all(const struct timekeeper *keeper, struct buf *out)
+static void encode_timeline(const struct timekeeper *keeper, struct buf *out)
 {
     const struct timeline *timeline = &keeper->timeline;
     buf_reset(out);
@@ -145,6 +151,8 @@ static void write_all(const struct timekeeper *keeper, struct buf *out)
     timeline_write_discarded(timeline, out);
 }
 
+/* Submits the prepared job once the WAL has the entries of its points, so that the file never names a revision that
+ * a crash could lose. */
 static void submit_write(struct timekeeper *keeper)
 {
     if (keeper->awaits_wal && keeper->writing_index <= node_storable(keeper->server->node)) {
@@ -153,22 +161,25 @@ static void submit_write(struct timekeeper *keeper)
     }
 }
 
+/* Prepares a job that appends the pending points or rewrites the file, unless one is in progress or a write has just
+ * failed. */
 static void write_pending(struct timekeeper *keeper)
 {
     if (keeper->is_writing || (keeper->pending.len == 0 && !keeper->is_outdated)) {
         return;
     }
-    if (keeper->has_failed && loop_now(keeper->server->loop) - keeper->failed_at < FAILURE_NS) {
+    if (keeper->has_failed && loop_now(keeper->server->loop) - keeper->failed_at < WRITE_RETRY_NS) {
         buf_reset(&keeper->pending); /* The timeline still has these points. */
         return;
     }
+    /* A confirmed point takes two records in the file. */
     uint64_t points = keeper->size / (2 * TIMELINE_RECORD_LEN);
     keeper->is_rewrite = keeper->file == NULL || keeper->is_outdated ||
                          points > 2 * (uint64_t)keeper->timeline.count + POINTS_MIN;
     keeper->is_outdated = false;
     buf_reset(&keeper->writing);
     if (keeper->is_rewrite) {
-        write_all(keeper, &keeper->writing);
+        encode_timeline(keeper, &keeper->writing);
     } else {
         buf_append_slice(&keeper->writing, buf_slice(&keeper->pending));
     }
@@ -234,16 +245,16 @@ static void read_file(struct timekeeper *keeper)
 
 /* ---- points ---------------------------------------------------------------------------------- */
 
-static const struct timeline_point *last_of(const struct timekeeper *keeper)
+static const struct timeline_point *last_point(const struct timekeeper *keeper)
 {
     const struct timeline *timeline = &keeper->timeline;
     return timeline->count == 0 ? NULL : &timeline->points[timeline->count - 1];
 }
 
-static bool has_point_of_seen(const struct timekeeper *keeper)
+static bool has_point_for_revision(const struct timekeeper *keeper)
 {
-    const struct timeline_point *last = last_of(keeper);
-    return last != NULL && last->revision == keeper->seen;
+    const struct timeline_point *last = last_point(keeper);
+    return last != NULL && last->revision == keeper->seen_revision;
 }
 
 /* Returns the point of the revision that was seen last, given the latest confirmation. */
@@ -251,18 +262,21 @@ static struct timeline_point point_at(const struct timekeeper *keeper, int64_t m
                                       int64_t confirmed_ms)
 {
     return (struct timeline_point){
-        .ms = ms, .revision = keeper->seen, .confirmed_ms = MIN(confirmed_ms, ms)};
+        .ms = ms, .revision = keeper->seen_revision, .confirmed_ms = MIN(confirmed_ms, ms)};
 }
 
-static void save_last(struct timekeeper *keeper)
+/* Queues the last point for the file, unless that has been done. */
+static void queue_last_point(struct timekeeper *keeper)
 {
     if (keeper->is_last_unsaved) {
         keeper->is_last_unsaved = false;
         keeper->saved_at = loop_now(keeper->server->loop);
-        timeline_write(*last_of(keeper), &keeper->pending);
+        timeline_write(*last_point(keeper), &keeper->pending);
     }
 }
 
+/* Adds a point for the last seen revision at time `ms`, and queues it for the file. A point that only extends a
+ * period without writes replaces the previous one, and is queued only every QUIET_NS. */
 static void add_point(struct timekeeper *keeper, int64_t ms)
 {
     struct timeline *timeline = &keeper->timeline;
@@ -272,31 +286,32 @@ static void add_point(struct timekeeper *keeper, int64_t ms)
     if (former->count > 0 && former->points[former->count - 1].revision > point.revision) {
         timeline_fini(former); /* It belongs to another store. */
     }
+    /* The first point after a restore or a forced start ends the period whose writes were discarded. */
     if (timeline->discarded_from_ms != 0 && timeline->discarded_until_ms == 0) {
         timeline->discarded_until_ms = ms;
         timeline_write_discarded(timeline, &keeper->pending);
     }
     if (!is_extension) {
-        save_last(keeper);
+        queue_last_point(keeper);
     }
     timeline_add(timeline, point);
     keeper->is_last_unsaved = true;
     if (!is_extension || loop_now(keeper->server->loop) - keeper->saved_at >= QUIET_NS) {
-        save_last(keeper);
+        queue_last_point(keeper);
     }
 }
 
 /* Records the points of the last seen revision: when it was applied, and until when it was confirmed to be current. */
-static void record(struct timekeeper *keeper)
+static void record_points(struct timekeeper *keeper)
 {
     if (keeper->confirmed_ms <= 0 || keeper->seen_ms - keeper->confirmed_ms > TIMELINE_WINDOW_MS) {
         return;
     }
-    if (!has_point_of_seen(keeper)) {
+    if (!has_point_for_revision(keeper)) {
         add_point(keeper, keeper->seen_ms);
     }
     if (keeper->confirmed_ms >= keeper->seen_ms &&
-        keeper->confirmed_ms != last_of(keeper)->confirmed_ms) {
+        keeper->confirmed_ms != last_point(keeper)->confirmed_ms) {
         add_point(keeper, keeper->confirmed_ms);
     }
     write_pending(keeper);
@@ -330,7 +345,8 @@ static struct steady_clock sample_clock(const struct timekeeper *keeper)
     }
 }
 
-static bool continues(struct steady_clock before, struct steady_clock after)
+/* Returns true if the wall clock has not jumped between the two samples. */
+static bool is_same_clock(struct steady_clock before, struct steady_clock after)
 {
     int64_t step_ms = after.offset_ms - before.offset_ms;
     return step_ms >= -TIMELINE_WINDOW_MS &&
@@ -345,12 +361,15 @@ static void warn_of_step(const struct timekeeper *keeper, int64_t step_ms)
              log_i64("step-seconds", step_ms / 1000));
 }
 
-static void follow_step(struct timekeeper *keeper, struct steady_clock clock)
+/* Handles a jump of the wall clock. If it returns to the former clock, restores the former timeline; otherwise saves
+ * the timeline as the former one, and revises its points. Either way it drops all confirmations, and rewrites the
+ * file. */
+static void handle_clock_step(struct timekeeper *keeper, struct steady_clock clock)
 {
     int64_t now = clock.since_ms;
     int64_t step_ms = clock.offset_ms - keeper->clock.offset_ms;
     warn_of_step(keeper, step_ms);
-    if (keeper->former_timeline.count > 0 && continues(keeper->former_clock, clock)) {
+    if (keeper->former_timeline.count > 0 && is_same_clock(keeper->former_clock, clock)) {
         timeline_copy(&keeper->timeline, &keeper->former_timeline);
         timeline_fini(&keeper->former_timeline);
         timeline_resume(&keeper->timeline, now);
@@ -364,7 +383,7 @@ static void follow_step(struct timekeeper *keeper, struct steady_clock clock)
     keeper->clock = clock;
     keeper->id++; /* Requests in flight carry times of the former clock. */
     keeper->seen_ms = now;
-    keeper->confirmed_ms = keeper->index_ms = 0;
+    keeper->confirmed_ms = keeper->index_requested_ms = 0;
     keeper->is_alone = false;
     keeper->leader_since = 0;
     keeper->is_last_unsaved = false;
@@ -372,11 +391,13 @@ static void follow_step(struct timekeeper *keeper, struct steady_clock clock)
     write_pending(keeper);
 }
 
+/* Takes the first sample of the clock. If the last stored point is in the future, the clock was set back while the
+ * member was down, and the stored timeline is kept as the former one. */
 static void start_clock(struct timekeeper *keeper)
 {
     keeper->clock = sample_clock(keeper);
     int64_t now = keeper->clock.since_ms;
-    int64_t last_ms = last_of(keeper) == NULL ? 0 : last_of(keeper)->ms;
+    int64_t last_ms = last_point(keeper) == NULL ? 0 : last_point(keeper)->ms;
     if (last_ms - now > TIMELINE_WINDOW_MS) {
         warn_of_step(keeper, now - last_ms);
         timeline_copy(&keeper->former_timeline, &keeper->timeline);
@@ -388,19 +409,20 @@ static void start_clock(struct timekeeper *keeper)
     keeper->is_outdated = timeline_resume(&keeper->timeline, now);
 }
 
-/* Reads the wall clock, and forgets the times that are in its future because it was set back. */
-static int64_t read_clock(struct timekeeper *keeper)
+/* Returns the wall clock in ms. Also handles a jump, and forgets the times that are in the future because the clock
+ * was set back. */
+static int64_t update_clock(struct timekeeper *keeper)
 {
     struct steady_clock clock = sample_clock(keeper);
     int64_t now = clock.since_ms;
-    if (!continues(keeper->clock, clock)) {
-        follow_step(keeper, clock);
+    if (!is_same_clock(keeper->clock, clock)) {
+        handle_clock_step(keeper, clock);
     }
     keeper->clock.offset_ms = clock.offset_ms;
     keeper->clock_read_at = loop_now(keeper->server->loop);
     keeper->seen_ms = MIN(keeper->seen_ms, now);
     keeper->confirmed_ms = keeper->confirmed_ms <= now ? keeper->confirmed_ms : 0;
-    keeper->index_ms = keeper->index_ms <= now ? keeper->index_ms : 0;
+    keeper->index_requested_ms = keeper->index_requested_ms <= now ? keeper->index_requested_ms : 0;
     return now;
 }
 
@@ -411,7 +433,7 @@ static bool is_only_member(const struct server *server)
     return server->is_leader && member_set_count(server->machine->members) == 1;
 }
 
-static bool needs_no_proof(const struct timekeeper *keeper)
+static bool needs_no_read_index(const struct timekeeper *keeper)
 {
     return keeper->is_alone || (PLANTED(times_unconfirmed) && keeper->confirmed_ms != 0 &&
                                 keeper->server->leader != RAFT_NONE);
@@ -421,10 +443,10 @@ static void request_confirmation(struct timekeeper *keeper)
 {
     struct server *server = keeper->server;
     uint8_t context[CONTEXT_LEN];
-    int64_t now = read_clock(keeper);
-    if (needs_no_proof(keeper)) {
+    int64_t now = update_clock(keeper);
+    if (needs_no_read_index(keeper)) {
         keeper->confirmed_ms = now;
-        record(keeper);
+        record_points(keeper);
     } else if (server->leader != RAFT_NONE) {
         keeper->leader_since = server->leader_since;
         put_be64(context, keeper->id);
@@ -434,52 +456,56 @@ static void request_confirmation(struct timekeeper *keeper)
     }
 }
 
-/* The first write after a quiet second gets its point immediately, and the others share one. */
-static void see_revision(struct timekeeper *keeper, int64_t revision)
+/* Notes that the store has reached `revision`. The first write after a quiet second gets its point immediately, and
+ * later ones share one. */
+static void on_new_revision(struct timekeeper *keeper, int64_t revision)
 {
-    int64_t now = read_clock(keeper);
+    int64_t now = update_clock(keeper);
     bool was_quiet = now - keeper->seen_ms >= TIMELINE_STEP_MS;
-    if (was_quiet && needs_no_proof(keeper)) {
+    /* On the only member, the previous revision was current until just before this turn began. */
+    if (was_quiet && needs_no_read_index(keeper)) {
         keeper->confirmed_ms = now - 1 - (int64_t)(loop_turn_ns(keeper->server->loop) / NS_PER_MS);
     }
     if (was_quiet) {
         forget_compacted(keeper);
-        record(keeper);
+        record_points(keeper);
     }
-    keeper->seen = revision;
+    keeper->seen_revision = revision;
     keeper->seen_ms = now;
-    keeper->confirmed_ms = needs_no_proof(keeper) ? now : keeper->confirmed_ms;
+    keeper->confirmed_ms = needs_no_read_index(keeper) ? now : keeper->confirmed_ms;
     if (was_quiet) {
-        record(keeper);
+        record_points(keeper);
     }
 }
 
-static void observe(struct timekeeper *keeper)
+/* Notes a new database or revision, and completes a confirmation whose read index has been applied (step 2). */
+static void observe_store(struct timekeeper *keeper)
 {
     struct server *server = keeper->server;
     const struct mvcc *mvcc = server->machine->mvcc;
     if (keeper->mvcc != mvcc) {
         /* The new database need not continue the history that was confirmed. */
         keeper->mvcc = mvcc;
-        keeper->seen = keeper->confirmed_ms = keeper->index_ms = 0;
+        keeper->seen_revision = keeper->confirmed_ms = keeper->index_requested_ms = 0;
         keeper->is_alone = false;
         keeper->leader_since = 0;
     }
     keeper->is_alone = keeper->is_alone && is_only_member(server);
-    if (mvcc_revision(mvcc) != keeper->seen) {
-        see_revision(keeper, mvcc_revision(mvcc));
+    if (mvcc_revision(mvcc) != keeper->seen_revision) {
+        on_new_revision(keeper, mvcc_revision(mvcc));
     }
-    if (keeper->index_ms == 0 || keeper->index > server->machine->applied) {
+    if (keeper->index_requested_ms == 0 || keeper->index > server->machine->applied) {
         return;
     }
-    (void)read_clock(keeper);
-    if (keeper->index_ms > keeper->confirmed_ms && !comparison_has_doubt(server)) {
-        keeper->confirmed_ms = keeper->index_ms;
+    (void)update_clock(keeper);
+    if (keeper->index_requested_ms > keeper->confirmed_ms &&
+        !comparison_suspects_difference(server)) {
+        keeper->confirmed_ms = keeper->index_requested_ms;
         keeper->is_alone = is_only_member(server);
         forget_compacted(keeper);
-        record(keeper);
+        record_points(keeper);
     }
-    keeper->index_ms = 0;
+    keeper->index_requested_ms = 0;
 }
 
 bool timekeeper_read_index(struct server *server, raft_index index, struct slice context)
@@ -488,13 +514,13 @@ bool timekeeper_read_index(struct server *server, raft_index index, struct slice
     if (context.len != CONTEXT_LEN) {
         return false;
     }
-    /* An index that is still awaited is lower, and so will be reached first. */
+    /* Ignore the response while an earlier index is awaited, which is lower and will be reached first. */
     if (keeper != NULL && !server->is_stopping && get_be64(context.data) == keeper->id &&
-        keeper->index_ms == 0) {
+        keeper->index_requested_ms == 0) {
         int64_t ms = (int64_t)get_be64(context.data + 8);
         keeper->index = index;
-        keeper->index_ms = MAX(ms, 0);
-        observe(keeper);
+        keeper->index_requested_ms = MAX(ms, 0);
+        observe_store(keeper);
     }
     return true;
 }
@@ -502,9 +528,9 @@ bool timekeeper_read_index(struct server *server, raft_index index, struct slice
 static void timekeeper_on_second(struct timer *timer)
 {
     struct timekeeper *keeper = CONTAINER_OF(timer, struct timekeeper, timer);
-    (void)read_clock(keeper);
+    (void)update_clock(keeper);
     forget_compacted(keeper);
-    record(keeper);
+    record_points(keeper);
     request_confirmation(keeper);
 }
 
@@ -519,16 +545,17 @@ static void turn(struct server *server)
         return;
     }
     if (loop_now(server->loop) - keeper->clock_read_at >= CLOCK_CHECK_NS) {
-        (void)read_clock(keeper);
+        (void)update_clock(keeper);
     }
-    observe(keeper);
+    observe_store(keeper);
+    /* Request a confirmation at once from a new leader. */
     if (!keeper->is_alone && keeper->leader_since != server->leader_since) {
         request_confirmation(keeper);
     }
     /* An idle single member is not woken up every second. */
     mono_ns now = loop_now(server->loop);
-    if (!timer_running(&keeper->timer) &&
-        (!keeper->is_alone || !has_point_of_seen(keeper) || now - keeper->saved_at >= QUIET_NS)) {
+    if (!timer_running(&keeper->timer) && (!keeper->is_alone || !has_point_for_revision(keeper) ||
+                                           now - keeper->saved_at >= QUIET_NS)) {
         int64_t wait_ms = CONFIRM_EVERY_MS - now_ms(keeper) % CONFIRM_EVERY_MS;
         mono_ns from = env_now_mono(server->options.env);
         timer_start(server->loop, &keeper->timer, from + (uint64_t)wait_ms * NS_PER_MS);
@@ -556,16 +583,17 @@ static void append_point(Etcdcpb__PointsResponse *out, struct timeline_point poi
     out->confirmed[out->n_confirmed++] = point.confirmed_ms;
 }
 
-/* The request has waited for a read index, so it confirms the present revision as of its arrival. */
+/* Appends a point for the present, preceded by one for when the current revision was applied if the timeline lacks
+ * it. The request has waited for a read index, so it confirms that revision as of its arrival. */
 static void append_present(const struct timekeeper *keeper, const struct server_request *request,
                            Etcdcpb__PointsResponse *out)
 {
-    const struct timeline_point *last = last_of(keeper);
+    const struct timeline_point *last = last_point(keeper);
     uint64_t age_ns = env_now_mono(keeper->server->options.env) - request->started;
     int64_t confirmed_ms = out->now - (int64_t)(age_ns / NS_PER_MS);
     struct timeline_point present = point_at(keeper, out->now, confirmed_ms);
     present.revision = out->header->revision;
-    if (present.revision == keeper->seen && !has_point_of_seen(keeper) &&
+    if (present.revision == keeper->seen_revision && !has_point_for_revision(keeper) &&
         keeper->seen_ms < out->now && (last == NULL || last->ms < keeper->seen_ms)) {
         append_point(out, point_at(keeper, keeper->seen_ms, confirmed_ms));
     }
@@ -576,7 +604,7 @@ void server__times(struct server *server, struct server_request *request)
 {
     const Etcdcpb__PointsRequest *message = request->message;
     struct timekeeper *keeper = server->tasks->timekeeper;
-    int64_t now = read_clock(keeper);
+    int64_t now = update_clock(keeper);
     const struct timeline *timeline = &keeper->timeline;
     struct arena *arena = request->arena;
     struct reply_header header = apply_header(server->machine->apply);
@@ -617,8 +645,8 @@ void server__times(struct server *server, struct server_request *request)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* The former members may have accepted writes that this one never received. The next confirmation does not speak
- * for them, so the period since the last one counts as discarded, as after a restore. */
+/* After a forced new cluster, marks the period since the last confirmation as discarded, as after a restore: the
+ * former members may have accepted writes that this one never received. */
 static void discard_outage(struct timekeeper *keeper)
 {
     struct timeline *timeline = &keeper->timeline;
@@ -653,10 +681,10 @@ static void stop(struct server *server)
 {
     struct timekeeper *keeper = server->tasks->timekeeper;
     timer_stop(server->loop, &keeper->timer);
-    int64_t now = read_clock(keeper);
+    int64_t now = update_clock(keeper);
     keeper->confirmed_ms = keeper->is_alone ? now : keeper->confirmed_ms;
-    record(keeper);
-    save_last(keeper);
+    record_points(keeper);
+    queue_last_point(keeper);
     write_pending(keeper);
 }
 

@@ -10,14 +10,19 @@
  *   5. A member with the leader's hash adopts the leader's digest, which ends its requests.
  *
  * If hashes differ and there is no verdict, all members report a dispute and no database is replaced. A voter that
- * starts later is counted then, unless it needs a Raft snapshot first: a copy of the leader's database is no second
- * witness for it.
+ * starts later is counted then, unless it needs a Raft snapshot first: a copy of the leader's database is no
+ * independent vote for it.
  *
  * Two known digests that differ indicate different histories, as after voters were reverted to disk images. Raft
  * cannot see that if the terms repeat. Such a follower therefore holds its linearizable reads until the check
  * ends, and is fenced in a dispute. A restored database has no known digest, and serves in a dispute like upstream.
  *
- * Members of upstream etcd take no part, and count as silent voters; see upstream_check.c. */
+ * Members of upstream etcd take no part, and count as silent voters; see upstream_check.c.
+ *
+ * The leader's part of a heartbeat is a `struct notice`, and the follower's part of the response a `struct report`
+ * (peer/extensions.h). A follower's state (comparison_priv.h) lasts for one term. Within a term, a new "session" begins
+ * whenever the leader's process or the connection to it changes, because the leader may have restarted from an older
+ * disk. Linearizable reads then wait, for at most an election timeout, until the digests match again. */
 #include "server/member_status/comparison_priv.h"
 
 #include "base/planted.h"
@@ -75,9 +80,9 @@ bool comparison_take_offer(struct server *server)
     return has_offer;
 }
 
-void comparison_set_resyncing(struct server *server, bool is_paused, bool wants_database)
+void comparison_set_resyncing(struct server *server, bool is_resyncing, bool wants_database)
 {
-    server->member_status->comparison->is_paused = is_paused;
+    server->member_status->comparison->is_resyncing = is_resyncing;
     server->member_status->comparison->wants_database = wants_database;
 }
 
@@ -91,35 +96,36 @@ void comparison_on_install(struct server *server)
     struct comparison *comparison = server->member_status->comparison;
     struct comparison_follower *follower = &comparison->follower;
     digests_forget(server->member_status->digests);
-    comparison->is_unvouched = false;
+    comparison->needs_verification = false;
     follower->relation = RELATION_PENDING;
     follower->has_sample = follower->takes_part = follower->is_in_majority = false;
-    comparison->wants_check = server->member_status->is_copy;
+    comparison->wants_check = server->member_status->is_leader_copy;
 }
 
-bool comparison_has_doubt(const struct server *server)
+bool comparison_suspects_difference(const struct server *server)
 {
     const struct comparison *comparison = server->member_status->comparison;
     return comparison_error(server) != NULL || comparison->follower.relation == RELATION_DIFFERENT;
 }
 
-enum data_doubt comparison_doubt(const struct server *server)
+enum comparison_status comparison_get_status(const struct server *server)
 {
     const struct comparison *comparison = server->member_status->comparison;
     enum data_verdict verdict = server->member_status->state.data;
     if (verdict == DATA_OUTVOTED || verdict == DATA_DISSENTING) {
-        return DOUBT_DIFFERENT;
+        return COMPARISON_DATA_DIFFERS;
     }
-    if (!comparison->is_unvouched ||
+    if (!comparison->needs_verification ||
         member_status__is_upstream(server, raft_leader(node_raft(server->node)))) {
-        return DOUBT_NONE;
+        return COMPARISON_NOT_NEEDED;
     }
     if (comparison->is_disputed) {
-        return DOUBT_DISPUTED;
+        return COMPARISON_NO_MAJORITY;
     }
     const struct comparison_follower *follower = &comparison->follower;
-    bool is_covered = follower->takes_part && server->machine->applied >= follower->check_index;
-    return server->is_leader || is_covered ? DOUBT_CHECKING : DOUBT_UNCHECKED;
+    bool is_being_checked =
+        follower->takes_part && server->machine->applied >= follower->check_index;
+    return server->is_leader || is_being_checked ? COMPARISON_RUNNING : COMPARISON_NOT_STARTED;
 }
 
 /* ---- digests --------------------------------------------------------------------------------- */
@@ -129,11 +135,12 @@ static void begin_session(struct comparison *comparison)
     struct comparison_follower *follower = &comparison->follower;
     follower->session_began = loop_now(comparison->server->loop);
     follower->session_commit = server_commit_index(comparison->server);
-    follower->has_heartbeat = follower->is_verified = follower->has_sample = false;
+    follower->has_notice = follower->is_session_verified = follower->has_sample = false;
 }
 
-/* Voters that were reverted can reach the same term again. A new connection usually reveals that before their first
- * heartbeat does, which a leader that is the only voter need not send for a read. */
+/* Begins a new session if the term or the connection to the leader has changed. The term alone is not enough:
+ * reverted voters can reach the same term again, and a leader that is the only voter can serve a read without a
+ * heartbeat. */
 static void track_session(struct comparison *comparison, raft_id leader, raft_term term)
 {
     struct comparison_follower *follower = &comparison->follower;
@@ -150,19 +157,21 @@ static void track_session(struct comparison *comparison, raft_id leader, raft_te
     begin_session(comparison);
 }
 
+/* Stores the result of comparing the digests, and requests a state check if they have become different or unknown. */
 static void set_relation(struct comparison *comparison, enum relation relation)
 {
     struct comparison_follower *follower = &comparison->follower;
     bool needs_check = relation == RELATION_UNKNOWN || relation == RELATION_DIFFERENT;
-    /* A check in progress ends in a judgement, or in a new digest that is compared again. */
-    bool is_covered = follower->takes_part && !follower->has_rebased;
-    if (relation != follower->relation && needs_check && !is_covered) {
+    /* No new check is needed during one: it ends in a verdict, or in a new digest that is compared again. */
+    bool is_being_checked = follower->takes_part && !follower->has_rebased;
+    if (relation != follower->relation && needs_check && !is_being_checked) {
         comparison->wants_check = true;
         follower->is_in_majority = false;
     }
     follower->relation = relation;
 }
 
+/* Compares the leader's sampled digest with this member's, once this member has applied the sample's entry. */
 static void compare_sample(struct comparison *comparison)
 {
     const struct digests *digests = comparison->server->member_status->digests;
@@ -175,16 +184,18 @@ static void compare_sample(struct comparison *comparison)
     if (digests_at(digests, follower->sample_index, &own)) {
         bool is_same = own == follower->sample_digest;
         set_relation(comparison, is_same ? RELATION_SAME : RELATION_DIFFERENT);
-        comparison->is_unvouched &= !is_same;
-        follower->is_verified |= is_same && follower->sample_index >= follower->session_commit;
+        comparison->needs_verification &= !is_same;
+        follower->is_session_verified |=
+            is_same && follower->sample_index >= follower->session_commit;
         if (!is_same && PLANTED(digest_decides)) {
             (void)member_status_report(comparison->server, EVIDENCE_UNLIKE_MAJORITY, NULL);
         }
     }
 }
 
-/* A lagging member keeps one sample until it has applied that entry. */
-static void take_sample(struct comparison *comparison, const struct notice *notice)
+/* Stores the leader's digest from a heartbeat, and compares it. A lagging member keeps its earlier sample, or it
+ * might never reach the entry of any. Nothing is compared if the leader is fenced or either digest is unknown. */
+static void on_leader_digest(struct comparison *comparison, const struct notice *notice)
 {
     struct comparison_follower *follower = &comparison->follower;
     bool is_known = (notice->flags & NOTICE_DIGEST_KNOWN) != 0 &&
@@ -193,7 +204,7 @@ static void take_sample(struct comparison *comparison, const struct notice *noti
         set_relation(comparison,
                      (notice->flags & NOTICE_FENCED) != 0 ? RELATION_PENDING : RELATION_UNKNOWN);
         follower->has_sample = false;
-        follower->is_verified = true;
+        follower->is_session_verified = true;
         return;
     }
     if (!follower->has_sample) {
@@ -220,20 +231,22 @@ bool comparison_holds_reads(struct server *server)
     if (follower->relation == RELATION_DIFFERENT && !follower->is_in_majority) {
         return true;
     }
-    /* A leader that is slow to apply has no sample that is recent enough, and must not stop all reads. */
-    return !follower->is_verified && !member_status__is_upstream(server, leader) &&
+    /* Wait until the session is verified, but at most an election timeout: a leader that is slow to apply has no
+     * recent sample, and must not stop all reads. */
+    return !follower->is_session_verified && !member_status__is_upstream(server, leader) &&
            loop_now(server->loop) - follower->session_began < server__election_ns(server);
 }
 
 /* ---- state checks ---------------------------------------------------------------------------- */
 
 /* Returns true if this member is a voter, and the current check has no verdict. */
-static bool lacks_vote(const struct server *server, const struct notice *notice)
+static bool check_needs_own_vote(const struct server *server, const struct notice *notice)
 {
     return notice->check_id != 0 && notice->verdict == 0 &&
            raft_id_set_has(&server->machine->conf_state.voters, server->machine->member_id);
 }
 
+/* Handles the announcement of a new state check, and starts hashing if this member has a reason to take part. */
 static void join_check(struct comparison *comparison, const struct notice *notice)
 {
     struct server *server = comparison->server;
@@ -241,20 +254,22 @@ static void join_check(struct comparison *comparison, const struct notice *notic
     follower->check_id = notice->check_id;
     follower->check_index = notice->check_index;
     follower->has_rebased = false;
-    /* A member that still waits for a judgement needs the new check, because the old one is gone. */
-    bool is_unsettled = server->member_status->state.data != DATA_SOUND ||
-                        follower->relation == RELATION_UNKNOWN ||
-                        follower->relation == RELATION_DIFFERENT;
-    follower->takes_part = notice->check_id != 0 && notice->check_index != 0 &&
-                           !comparison->is_paused &&
-                           (comparison->wants_check || is_unsettled || lacks_vote(server, notice));
+    /* A member that still waits for a verdict needs the new check, because the old one is gone. */
+    bool awaits_verdict = server->member_status->state.data != DATA_SOUND ||
+                          follower->relation == RELATION_UNKNOWN ||
+                          follower->relation == RELATION_DIFFERENT;
+    follower->takes_part =
+        notice->check_id != 0 && notice->check_index != 0 && !comparison->is_resyncing &&
+        (comparison->wants_check || awaits_verdict || check_needs_own_vote(server, notice));
     if (follower->takes_part) {
         comparison->wants_check = false;
         digests_hash_at(server->member_status->digests, notice->check_index);
     }
 }
 
-static void judge(struct comparison *comparison, const struct notice *notice, uint64_t own)
+/* Steps 4 and 5: compares this member's state hash, `own`, with the verdict and with the leader's hash, and reports
+ * the result as evidence. A hash or verdict of 0 is not known yet. */
+static void judge_own_hash(struct comparison *comparison, const struct notice *notice, uint64_t own)
 {
     struct server *server = comparison->server;
     struct comparison_follower *follower = &comparison->follower;
@@ -264,7 +279,7 @@ static void judge(struct comparison *comparison, const struct notice *notice, ui
         follower->has_rebased = true;
         follower->relation = RELATION_PENDING;
     }
-    comparison->is_unvouched &= !is_like_leader && notice->verdict == 0;
+    comparison->needs_verification &= !is_like_leader && notice->verdict == 0;
     if (notice->verdict != 0) {
         follower->is_in_majority = own == notice->verdict && !comparison->wants_check;
         comparison->has_offer = own != notice->verdict && notice->hash == notice->verdict;
@@ -279,6 +294,7 @@ static void judge(struct comparison *comparison, const struct notice *notice, ui
     }
 }
 
+/* Handles the notice of a heartbeat. Without NOTICE_PRESENT, the leader has sent none. */
 static void on_notice(struct comparison *comparison, raft_id leader, const struct notice *notice)
 {
     struct server *server = comparison->server;
@@ -289,20 +305,22 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
         begin_session(comparison);
     }
     follower->incarnation = notice->incarnation;
-    follower->has_heartbeat = (notice->flags & NOTICE_PRESENT) != 0;
-    if (!follower->has_heartbeat) {
-        /* An upstream leader only suspends the doubt: it may be replaced by members with other data. Any other leader
-         * ends it after a wait, because an etcd.c leader also takes a migrated member for upstream briefly. */
-        comparison->is_unvouched &=
+    follower->has_notice = (notice->flags & NOTICE_PRESENT) != 0;
+    if (!follower->has_notice) {
+        /* Keep `needs_verification` under an upstream leader, which may be replaced by members with other data.
+         * Under any other leader clear it after an election timeout: an etcd.c leader briefly takes a migrated
+         * member for upstream, too. */
+        comparison->needs_verification &=
             member_status__is_upstream(server, leader) ||
             loop_now(server->loop) - follower->session_began < server__election_ns(server);
-        follower->is_verified = true;
+        follower->is_session_verified = true;
         return;
     }
+    /* The leader's log ends before an entry that this member has committed. */
     if (notice->last_index < follower->session_commit) {
-        divergence_suspect(server, leader);
+        divergence_on_short_log(server, leader);
     }
-    take_sample(comparison, notice);
+    on_leader_digest(comparison, notice);
     if (notice->check_id != follower->check_id) {
         join_check(comparison, notice);
     }
@@ -310,10 +328,11 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
         follower->takes_part = false;
         comparison->wants_check = true;
     }
-    /* A snapshot or a promotion has come after the start of the check. */
-    comparison->wants_check |= !follower->takes_part && lacks_vote(server, notice);
+    /* Request another check if this voter's hash is needed, but a snapshot or its promotion came after the check
+     * began. */
+    comparison->wants_check |= !follower->takes_part && check_needs_own_vote(server, notice);
     if (follower->takes_part && own->status == STATE_HASH_DONE) {
-        judge(comparison, notice, own->hash);
+        judge_own_hash(comparison, notice, own->hash);
     }
 }
 
@@ -327,10 +346,10 @@ static struct report report_of(const struct comparison *comparison)
         report.flags |= own->status != STATE_HASH_DONE ? REPORT_HASHING : 0;
     }
     report.flags |= follower->relation == RELATION_SAME ? REPORT_SAME_DIGEST : 0;
-    report.flags |= comparison->wants_check && !comparison->is_paused ? REPORT_WANTS_CHECK : 0;
+    report.flags |= comparison->wants_check && !comparison->is_resyncing ? REPORT_WANTS_CHECK : 0;
     report.flags |= comparison->wants_database ? REPORT_WANTS_DATABASE : 0;
     report.flags |= server_is_fenced(comparison->server) ? REPORT_FENCED : 0;
-    report.flags |= comparison->server->member_status->is_copy ? REPORT_IS_COPY : 0;
+    report.flags |= comparison->server->member_status->is_leader_copy ? REPORT_IS_COPY : 0;
     return report;
 }
 
@@ -348,7 +367,7 @@ void comparison_write(struct server *server, const struct raft_message *message,
     if (message->type == RAFT_MSG_HEARTBEAT && raft_get_state(raft) == RAFT_LEADER) {
         extensions->notice = comparison__notice(comparison);
     }
-    if (message->type == RAFT_MSG_HEARTBEAT_RESP && comparison->follower.has_heartbeat &&
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP && comparison->follower.has_notice &&
         comparison->follower.term == message->term) {
         extensions->report = report_of(comparison);
     }
@@ -376,22 +395,22 @@ void comparison_read(struct server *server, const struct raft_message *message,
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* The only voter is the majority, and may have nobody to exchange heartbeats with. */
+/* On a leader, decides the cases that no report of a follower would. A sole voter is the majority by itself. */
 static void comparison_tick(struct server *server)
 {
     struct comparison *comparison = server->member_status->comparison;
     const struct raft_conf_state *configuration = &server->machine->conf_state;
-    if (server->is_leader && comparison->is_unvouched) {
-        comparison->is_unvouched = comparison__expects_verdict(comparison);
+    if (server->is_leader && comparison->needs_verification) {
+        comparison->needs_verification = comparison__expects_verdict(comparison);
     }
     if (server->is_leader && configuration->voters.count == 1 &&
         raft_id_set_has(&configuration->voters, server->machine->member_id)) {
         comparison__set_disputed(comparison, false);
-        comparison->is_unvouched = false;
+        comparison->needs_verification = false;
         (void)member_status_report(server, EVIDENCE_LIKE_MAJORITY, NULL);
     }
-    /* Without peers, no check ever gives it a digest, and each start would discard the lease checkpoints as stale. A
-     * primary has cleared those that were. */
+    /* Give a single member a random digest. No check ever would, and without one each start discards the lease
+     * checkpoints as stale. A primary lessor has already cleared those that were stale. */
     const struct machine *machine = server->machine;
     if (!backend_digest(machine->backend).is_known && machine_is_alone(machine) &&
         lessor_is_primary(machine->lessor)) {
@@ -417,7 +436,7 @@ static void comparison_load(struct server *server)
 static void comparison_start(struct server *server)
 {
     const struct backend *backend = server->machine->backend;
-    server->member_status->comparison->is_unvouched =
+    server->member_status->comparison->needs_verification =
         !backend_digest(backend).is_known || server->member_status->state.data == DATA_UNVERIFIED ||
         (backend_has_revisions(backend) && forks_data_origin(server) != ORIGIN_CLUSTER);
 }

@@ -1,5 +1,9 @@
 /* The leader's side of the comparison (comparison.c): it starts state checks, counts the reported hashes, and
- * collects the requests of members that a majority has outvoted. */
+ * collects the requests of members that a majority has outvoted.
+ *
+ * Followers send a `struct report` in each heartbeat response, and the leader sends a `struct notice` in each heartbeat.
+ * Building a notice drives everything: it looks for a verdict, updates the dispute, and starts the next check if a
+ * member wants one. A hash, verdict or check ID of 0 means "none". */
 #include "server/member_status/comparison_priv.h"
 
 #include "base/planted.h"
@@ -11,6 +15,7 @@
  * check or the report of a dispute. Its hash still counts if it arrives. */
 #define CHECK_TIMEOUT_NS (30 * NS_PER_SEC)
 
+/* Returns the leader's state hash for the current check; it is empty before the first check of the term. */
 static const struct state_hash *own_hash(const struct comparison *comparison)
 {
     static const struct state_hash none;
@@ -30,7 +35,7 @@ static bool is_responsive(const struct server *server, const struct checked_memb
 }
 
 /* Drops what belongs to earlier terms and to former members. */
-static void refresh(struct comparison *comparison)
+static void drop_stale_state(struct comparison *comparison)
 {
     const struct server *server = comparison->server;
     struct comparison_leader *leader = &comparison->leader;
@@ -49,15 +54,16 @@ static void refresh(struct comparison *comparison)
 
 /* ---- the verdict ----------------------------------------------------------------------------- */
 
-/* The majority is that of the configured voters: one that is silent counts against every hash. Copies count
- * only if all voters agree. */
+/* Returns true if a majority of the configured voters has reported `hash`; a silent voter counts against it. Members
+ * whose database is an unconfirmed copy of a leader's count only if all voters agree. A joint configuration has no
+ * majority. */
 static bool has_majority(const struct comparison *comparison, uint64_t hash)
 {
     const struct server *server = comparison->server;
     const struct raft_conf_state *configuration = &server->machine->conf_state;
     bool is_own = own_hash(comparison)->hash == hash;
     size_t votes = is_own && is_voter(server, server->machine->member_id);
-    size_t copies = server->member_status->is_copy ? votes : 0;
+    size_t copies = server->member_status->is_leader_copy ? votes : 0;
     size_t responses = 1;
     for (size_t i = 0; i < comparison->leader.member_count; i++) {
         const struct checked_member *member = &comparison->leader.members[i];
@@ -86,6 +92,7 @@ static void find_verdict(struct comparison *comparison)
     }
 }
 
+/* Compares the leader's own hash with the verdict, and reports the result as evidence. */
 static void judge_self(struct comparison *comparison)
 {
     const struct server *server = comparison->server;
@@ -95,11 +102,12 @@ static void judge_self(struct comparison *comparison)
         return;
     }
     leader->is_confirmed = own->hash == leader->verdict;
-    comparison->is_unvouched = false;
+    comparison->needs_verification = false;
     (void)member_status_report(
         comparison->server,
         leader->is_confirmed ? EVIDENCE_LIKE_MAJORITY : EVIDENCE_UNLIKE_MAJORITY, NULL);
-    /* Starting from the hash keeps the digests of different databases apart. */
+    /* Give a confirmed leader that has no digest its state hash as one, so that different databases get different
+     * digests. */
     if (leader->is_confirmed && !backend_digest(server->machine->backend).is_known) {
         digests_rebase(server->member_status->digests, own->hash);
     }
@@ -107,14 +115,15 @@ static void judge_self(struct comparison *comparison)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-struct check_survey {
-    bool is_running; /* A member is still working on the current check. */
-    bool is_wanted;  /* A member needs another one. */
-    bool is_wanted_by_voter;
-    bool has_difference;
+/* A summary of the members' latest reports, including the leader's own state. */
+struct report_summary {
+    bool is_running;         /* A member is still working on the current check. */
+    bool is_wanted;          /* A member needs another one. */
+    bool is_wanted_by_voter; /* A voter without a hash in this check is among them. */
+    bool has_difference;     /* A member has reported a hash other than the leader's. */
 };
 
-static struct check_survey survey_members(const struct comparison *comparison)
+static struct report_summary summarize_reports(const struct comparison *comparison)
 {
     const struct server *server = comparison->server;
     const struct comparison_leader *leader = &comparison->leader;
@@ -122,23 +131,23 @@ static struct check_survey survey_members(const struct comparison *comparison)
     bool is_overdue =
         loop_now(server->loop) - leader->check_began > CHECK_TIMEOUT_NS + 10 * own->took_ns;
     bool wants = comparison->wants_check || own->status == STATE_HASH_MISSED;
-    struct check_survey survey = {.is_running = own->status == STATE_HASH_PENDING,
-                                  .is_wanted = wants};
+    struct report_summary summary = {.is_running = own->status == STATE_HASH_PENDING,
+                                     .is_wanted = wants};
     for (size_t i = 0; i < leader->member_count; i++) {
         const struct checked_member *member = &leader->members[i];
         const struct report *report = &member->report;
-        survey.has_difference |= report->hash != 0 && report->hash != own->hash;
+        summary.has_difference |= report->hash != 0 && report->hash != own->hash;
         if (!is_responsive(server, member)) {
             continue;
         }
         bool is_current = report->check_id == leader->check_id;
         bool wants_check = is_current && (report->flags & REPORT_WANTS_CHECK) != 0;
-        survey.is_running |= !is_overdue && (!is_current || (report->flags & REPORT_HASHING) != 0);
-        survey.is_wanted |= wants_check;
-        survey.is_wanted_by_voter |=
+        summary.is_running |= !is_overdue && (!is_current || (report->flags & REPORT_HASHING) != 0);
+        summary.is_wanted |= wants_check;
+        summary.is_wanted_by_voter |=
             wants_check && report->hash == 0 && is_voter(server, member->id);
     }
-    return survey;
+    return summary;
 }
 
 /* Starts a check at the leader's last index, because no member can have applied a later entry. */
@@ -162,20 +171,22 @@ static void begin_check(struct comparison *comparison)
              log_u64("index", leader->check_index));
 }
 
-static void advance(struct comparison *comparison)
+/* Looks for a verdict, reports a dispute once no further hash can be expected, and starts the next check when it is
+ * due. */
+static void advance_check(struct comparison *comparison)
 {
     const struct comparison_leader *leader = &comparison->leader;
     find_verdict(comparison);
     judge_self(comparison);
-    struct check_survey survey = survey_members(comparison);
+    struct report_summary summary = summarize_reports(comparison);
     const struct state_hash *own = own_hash(comparison);
     if (leader->verdict != 0) {
         comparison__set_disputed(comparison, false);
-    } else if (own->hash != 0 && !survey.is_running && !survey.is_wanted_by_voter) {
-        comparison__set_disputed(comparison, survey.has_difference);
+    } else if (own->hash != 0 && !summary.is_running && !summary.is_wanted_by_voter) {
+        comparison__set_disputed(comparison, summary.has_difference);
     }
     mono_ns due = leader->check_began + CHECK_PAUSE_NS + 3 * own->took_ns;
-    if (survey.is_wanted && !survey.is_running && loop_now(comparison->server->loop) >= due) {
+    if (summary.is_wanted && !summary.is_running && loop_now(comparison->server->loop) >= due) {
         begin_check(comparison);
     }
 }
@@ -183,9 +194,9 @@ static void advance(struct comparison *comparison)
 bool comparison__expects_verdict(struct comparison *comparison)
 {
     const struct server *server = comparison->server;
-    refresh(comparison);
-    struct check_survey survey = survey_members(comparison);
-    return comparison->is_disputed || survey.is_running || survey.has_difference ||
+    drop_stale_state(comparison);
+    struct report_summary summary = summarize_reports(comparison);
+    return comparison->is_disputed || summary.is_running || summary.has_difference ||
            loop_now(server->loop) - comparison->leader.began < 2 * server__election_ns(server);
 }
 
@@ -194,8 +205,8 @@ struct notice comparison__notice(struct comparison *comparison)
     const struct server *server = comparison->server;
     const struct comparison_leader *leader = &comparison->leader;
     struct raft_status raft;
-    refresh(comparison);
-    advance(comparison);
+    drop_stale_state(comparison);
+    advance_check(comparison);
     raft_status(node_raft(server->node), &raft);
     struct notice notice = {
         .flags = NOTICE_PRESENT,
@@ -246,21 +257,22 @@ void comparison__on_report(struct comparison *comparison, member_id from,
 {
     const struct server *server = comparison->server;
     struct comparison_leader *leader = &comparison->leader;
-    size_t at = 0;
-    refresh(comparison);
-    while (at < leader->member_count && leader->members[at].id != from) {
-        at++;
+    size_t slot = 0;
+    drop_stale_state(comparison);
+    while (slot < leader->member_count && leader->members[slot].id != from) {
+        slot++;
     }
-    if (at == ARRAY_LEN(leader->members) ||
+    if (slot == ARRAY_LEN(leader->members) ||
         member_set_find(server->machine->members, from) == NULL) {
         return;
     }
-    if (at == leader->member_count) {
+    if (slot == leader->member_count) {
         leader->members[leader->member_count++] = (struct checked_member){.id = from};
     }
-    struct checked_member *member = &leader->members[at];
+    struct checked_member *member = &leader->members[slot];
     uint64_t hash = report->check_id == leader->check_id ? report->hash : 0;
-    /* A restart makes a member forget its hash, but does not end its difference. */
+    /* Keep the member's earlier hash unless its digest now matches: a restart makes it forget the hash, but does not
+     * end its difference. */
     if (hash == 0 && (report->flags & REPORT_SAME_DIGEST) == 0) {
         hash = member->report.hash;
     }

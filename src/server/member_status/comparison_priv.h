@@ -13,29 +13,32 @@ struct checked_member {
 
 struct comparison_leader {
     raft_term term;
-    mono_ns began;
-    uint64_t check_id;
-    raft_index check_index;
-    uint64_t verdict;
-    bool is_confirmed; /* The last verdict of this term was the leader's own hash. */
+    mono_ns began;          /* when this term was first seen */
+    uint64_t check_id;      /* random; 0: no check in this term */
+    raft_index check_index; /* the entry at which the members hash their state */
+    uint64_t verdict;       /* the majority's hash; 0: none yet */
+    bool is_confirmed;      /* The last verdict of this term was the leader's own hash. */
     mono_ns check_began;
     struct checked_member members[RAFT_MEMBERS_MAX];
     size_t member_count;
     struct raft_id_set requests; /* members that have requested the database */
 };
 
+/* PENDING: the digests have not been compared yet. UNKNOWN: this member or the leader has no digest. */
 enum relation { RELATION_PENDING, RELATION_SAME, RELATION_UNKNOWN, RELATION_DIFFERENT };
 
 struct comparison_follower {
     raft_term term;
     enum relation relation; /* of this member's digest to the leader's */
-    bool has_sample;        /* The sample waits until its entry is applied. */
+    /* A sample (the leader's digest at one entry) waits until that entry is applied. */
+    bool has_sample;
     raft_index sample_index;
     uint64_t sample_digest;
-    uint64_t check_id;
+    uint64_t check_id; /* the leader's latest state check */
     raft_index check_index;
-    bool takes_part; /* The state hash belongs to that check. */
-    bool has_rebased;
+    bool takes_part;  /* This member computes, or has, the state hash for that check. */
+    bool has_rebased; /* It has adopted the leader's digest in that check. */
+    /* Its hash was the verdict, so a different digest does not hold reads. */
     bool is_in_majority;
 
     /* A session lasts while the term, the leader's process and the connection to it stay the same. */
@@ -43,21 +46,23 @@ struct comparison_follower {
     mono_ns connected_at;
     mono_ns session_began;
     raft_index session_commit; /* this member's commit index when the session began */
-    bool has_heartbeat;
+    /* The session's last heartbeat had a notice, so responses carry a report. */
+    bool has_notice;
     /* The leader's history includes `session_commit`, or that cannot be checked. */
-    bool is_verified;
+    bool is_session_verified;
 };
 
 struct comparison {
     struct server *server;
-    uint64_t incarnation;
-    bool is_disputed;
-    bool is_unvouched; /* Neither a history of terms nor a comparison vouches for the data. */
+    uint64_t incarnation; /* random; identifies this process to its followers */
+    bool is_disputed;     /* Hashes differ, and none has a majority. */
+    /* The data is restored or migrated, or its verdict is lost, and no comparison has judged it yet. */
+    bool needs_verification;
     bool upstream_differs;
-    bool wants_check;
-    bool has_offer; /* See comparison_take_offer() and comparison_set_resyncing(). */
-    bool is_paused;
-    bool wants_database;
+    bool wants_check;    /* This member requests a new state check. */
+    bool has_offer;      /* The leader has the majority's data, and this member has not. */
+    bool is_resyncing;   /* resync.c has paused applying, so this member joins no check. */
+    bool wants_database; /* resync.c waits for the leader's database. */
     struct comparison_follower follower;
     struct comparison_leader leader;
     struct metric *disputed_metric;
@@ -67,7 +72,7 @@ struct comparison {
 /* Returns true if this member waits for a majority to judge its data. */
 static inline bool comparison__needs_verdict(const struct server *server)
 {
-    return server->member_status->state.data != DATA_SOUND || server->member_status->is_copy;
+    return server->member_status->state.data != DATA_SOUND || server->member_status->is_leader_copy;
 }
 
 /* comparison.c */
@@ -76,6 +81,7 @@ void comparison__set_disputed(struct comparison *comparison, bool is_disputed);
 /* comparison_leader.c; only the leader calls these. */
 /* Returns false if the members have had time to request a check, and none is in one or has different data. */
 bool comparison__expects_verdict(struct comparison *comparison);
+/* Advances the current check, and returns the notice for an outgoing heartbeat. */
 struct notice comparison__notice(struct comparison *comparison);
 void comparison__on_report(struct comparison *comparison, member_id from,
                            const struct report *report);

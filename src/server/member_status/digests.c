@@ -1,10 +1,13 @@
+/* Remembers the digest and the revision after each recent entry in a ring buffer, and computes one state hash at a time
+ * (digests.h). A state hash goes from `target` (waiting until that entry is applied) to `running` (on the thread pool)
+ * to `result`. */
 #include "server/member_status/digests.h"
 
 #include "base/digest.h"
 
-/* This many entries are remembered, because a heartbeat can name one that is already applied. An older one is
- * not compared, and a later heartbeat names another. */
-#define RECENT 4096
+/* The size of the ring buffer. A heartbeat can name an entry that is already applied; if it is older than this, it
+ * is not compared, and a later heartbeat names another. */
+#define RECENT_ENTRIES 4096
 
 struct recent_entry {
     uint64_t digest;
@@ -13,11 +16,12 @@ struct recent_entry {
 
 struct digests {
     struct server *server;
-    struct recent_entry recent[RECENT]; /* Entry i is at i % RECENT, for first <= i <= last. */
+    /* Entry i is at i % RECENT_ENTRIES, for first <= i <= last. */
+    struct recent_entry recent[RECENT_ENTRIES];
     raft_index first;
     raft_index last;
-    int64_t compact_revision;
-    raft_index compacted_at; /* The compact revision has not changed after this entry. */
+    int64_t compact_revision; /* as of entry `last` */
+    raft_index compacted_at;  /* The compact revision has not changed after this entry. */
 
     struct state_hash result;
     raft_index target; /* The hash at this entry has yet to begin; 0: none. */
@@ -34,7 +38,8 @@ raft_index digests_last(const struct digests *digests)
 
 static bool is_remembered(const struct digests *digests, raft_index index)
 {
-    return index >= digests->first && index <= digests->last && digests->last - index < RECENT;
+    return index >= digests->first && index <= digests->last &&
+           digests->last - index < RECENT_ENTRIES;
 }
 
 bool digests_at(const struct digests *digests, raft_index index, uint64_t *out)
@@ -42,7 +47,7 @@ bool digests_at(const struct digests *digests, raft_index index, uint64_t *out)
     if (!is_remembered(digests, index)) {
         return false;
     }
-    *out = digests->recent[index % RECENT].digest;
+    *out = digests->recent[index % RECENT_ENTRIES].digest;
     return true;
 }
 
@@ -70,6 +75,7 @@ static void state_hash_done(struct job *job)
     put_le64(fields + 8, (uint64_t)kv.hash_revision);
     put_le64(fields + 16, (uint64_t)kv.compact_revision);
     digests->result.status = STATE_HASH_DONE;
+    /* The lowest bit is set because 0 means "no hash". */
     digests->result.hash = fnv1a64(fields, sizeof(fields)) | 1;
     digests->result.took_ns = loop_now(server->loop) - digests->began;
 }
@@ -82,9 +88,10 @@ static void begin_hash_if_due(struct digests *digests)
         server->machine->entry.is_in_progress || server->is_stopping) {
         return;
     }
-    const struct recent_entry *entry = &digests->recent[index % RECENT];
+    const struct recent_entry *entry = &digests->recent[index % RECENT_ENTRIES];
     digests->target = 0;
-    /* HashKV at an older revision depends on the current compact revision. */
+    /* The hash is missed if a compaction has followed the entry, because HashKV depends on the current compact
+     * revision. */
     if (!is_remembered(digests, index) || index < digests->compacted_at ||
         mvcc_hash_begin(server->machine->mvcc, entry->revision, &digests->running) != ERR_OK) {
         digests->result.status = STATE_HASH_MISSED;
@@ -120,17 +127,18 @@ void digests_applied(struct server *server)
     const struct machine *machine = server->machine;
     raft_index index = machine->applied;
     ASSERT(index >= digests->last);
-    /* After a start, or with another member's database, the database may contain later entries
-     * already. Its digest and revision are those of the last of them. */
-    bool is_repeated = index < backend_consistent_index(machine->backend);
-    if (index > digests->last + 1 || is_repeated) {
-        digests->first = index + is_repeated;
+    /* Record nothing for an entry that the database already contains, as after a start or with another member's
+     * database: the digest and the revision are then those of a later entry. */
+    bool is_replayed = index < backend_consistent_index(machine->backend);
+    /* The remembered range must have no gap, so it starts again at this entry, or after a replayed one. */
+    if (index > digests->last + 1 || is_replayed) {
+        digests->first = index + is_replayed;
     }
     digests->last = index;
-    if (is_repeated) {
+    if (is_replayed) {
         return;
     }
-    digests->recent[index % RECENT] = (struct recent_entry){
+    digests->recent[index % RECENT_ENTRIES] = (struct recent_entry){
         .digest = backend_digest(machine->backend).sum,
         .revision = mvcc_revision(machine->mvcc),
     };
@@ -151,7 +159,7 @@ void digests_shift(struct digests *digests, uint64_t offset)
 {
     backend_correct_digest(digests->server->machine->backend, offset);
     digests->result.digest += offset;
-    for (size_t i = 0; i < RECENT; i++) {
+    for (size_t i = 0; i < RECENT_ENTRIES; i++) {
         digests->recent[i].digest += offset;
     }
 }

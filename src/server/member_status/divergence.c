@@ -1,3 +1,9 @@
+/* A "suspect" is a leader whose history may differ from this member's (divergence.h). It is tracked for a limited time,
+ * in which this member keeps requesting a read index from it:
+ *
+ *   Suspect because          Its messages                    A read index proves divergence if
+ *   it contradicts the log   dropped, except for responses   it is of the contradicted term, or below `commit`
+ *   its log seems short      passed to Raft                  it is below `commit` */
 #include "server/member_status/divergence.h"
 
 #include "base/planted.h"
@@ -6,31 +12,32 @@
 
 /* A contradicted leader gets no vote for this many election timeouts, in which the others can elect another. The
  * limit matters for a deposed leader, whose old entries can conflict without any fault. */
-#define OPPOSITION_TIMEOUTS 5
+#define SUSPICION_TIMEOUTS 5
+/* An impossible index, with which a diverged member signals its state to the leader. */
 #define BEYOND_ANY_LOG ((raft_index)1 << 48)
 
-/* A leader whose history is in doubt. */
-struct rival {
+/* A suspect leader. */
+struct suspect {
     raft_id id;
     raft_term term;
     bool is_contradicted; /* Otherwise only its log seems too short. */
     raft_index commit;    /* this member's commit index before the first request */
     uint64_t context;     /* It identifies the read index requests to this leader. */
     mono_ns requested_at;
-    mono_ns until;
+    mono_ns expires_at; /* when the suspicion expires */
 };
 
 struct divergence {
-    struct rival rivals[RAFT_MEMBERS_MAX];
+    struct suspect suspects[RAFT_MEMBERS_MAX];
     size_t count;
 };
 
-static struct rival *find_rival(const struct server *server, raft_id id)
+static struct suspect *find_suspect(const struct server *server, raft_id id)
 {
     struct divergence *divergence = server->member_status->divergence;
     for (size_t i = 0; i < divergence->count; i++) {
-        if (divergence->rivals[i].id == id) {
-            return &divergence->rivals[i];
+        if (divergence->suspects[i].id == id) {
+            return &divergence->suspects[i];
         }
     }
     return NULL;
@@ -50,38 +57,41 @@ void divergence_request_read_index(struct server *server, raft_id leader, uint64
     raft_payload_unref(&entry.payload);
 }
 
-static void request_read_index(struct server *server, struct rival *rival)
+static void request_read_index(struct server *server, struct suspect *suspect)
 {
-    divergence_request_read_index(server, rival->id, rival->context);
-    rival->requested_at = loop_now(server->loop);
+    divergence_request_read_index(server, suspect->id, suspect->context);
+    suspect->requested_at = loop_now(server->loop);
 }
 
+/* Records the leader as a suspect, and sends it the first read index request. */
 static void challenge_leader(struct server *server, raft_id id, raft_term term,
                              bool is_contradicted)
 {
     struct divergence *divergence = server->member_status->divergence;
-    struct rival *rival = find_rival(server, id);
+    struct suspect *suspect = find_suspect(server, id);
     struct raft_status raft;
-    if (rival == NULL && divergence->count == ARRAY_LEN(divergence->rivals)) {
+    if (suspect == NULL && divergence->count == ARRAY_LEN(divergence->suspects)) {
         return;
     }
-    rival = rival != NULL ? rival : &divergence->rivals[divergence->count++];
+    suspect = suspect != NULL ? suspect : &divergence->suspects[divergence->count++];
     raft_status(node_raft(server->node), &raft);
-    *rival = (struct rival){
+    *suspect = (struct suspect){
         .id = id,
         .term = term,
         .is_contradicted = is_contradicted,
         .commit = raft.hard_state.commit,
         .context = id_generator_next(&server->ids),
-        .until = loop_now(server->loop) + OPPOSITION_TIMEOUTS * server__election_ns(server),
+        .expires_at = loop_now(server->loop) + SUSPICION_TIMEOUTS * server__election_ns(server),
     };
-    request_read_index(server, rival);
+    request_read_index(server, suspect);
 }
 
+/* Makes this member exit as diverged, and notifies an etcd.c leader. */
 static void report_diverged(struct server *server, raft_id leader, raft_term term,
                             const char *detail)
 {
-    /* An etcd.c leader drops this acknowledgement and logs the cause. An upstream leader would count it. */
+    /* The notification is an acknowledgement of an impossible index. An etcd.c leader drops it and logs the cause,
+     * but an upstream leader would count it. */
     if (member_status_report(server, EVIDENCE_CONTRADICTED, detail) &&
         peers_release(server->peers, leader).family == PEER_ETCDC) {
         const struct raft_message report = {.type = RAFT_MSG_APP_RESP,
@@ -115,9 +125,9 @@ void divergence_on_conflict(struct server *server, const struct raft_message *me
     challenge_leader(server, message->from, message->term, true);
 }
 
-void divergence_suspect(struct server *server, raft_id leader)
+void divergence_on_short_log(struct server *server, raft_id leader)
 {
-    if (find_rival(server, leader) == NULL) {
+    if (find_suspect(server, leader) == NULL) {
         challenge_leader(server, leader, raft_current_term(node_raft(server->node)), false);
     }
 }
@@ -154,26 +164,27 @@ bool divergence_is_response(const struct raft_message *message, uint64_t context
 
 bool divergence_intercepts(struct server *server, const struct raft_message *message)
 {
-    struct rival *rival = find_rival(server, message->from);
-    if (rival == NULL) {
+    struct suspect *suspect = find_suspect(server, message->from);
+    if (suspect == NULL) {
         return false;
     }
-    if (divergence_is_response(message, rival->context)) {
-        if (rival->is_contradicted && message->term == rival->term) {
-            report_contradicted(server, rival->id, rival->term);
+    if (divergence_is_response(message, suspect->context)) {
+        if (suspect->is_contradicted && message->term == suspect->term) {
+            report_contradicted(server, suspect->id, suspect->term);
         } else {
-            (void)divergence_rejects_read_index(server, rival->id, message->index, rival->commit);
+            (void)divergence_rejects_read_index(server, suspect->id, message->index,
+                                                suspect->commit);
         }
         return true;
     }
     if (message->type == RAFT_MSG_VOTE || message->type == RAFT_MSG_PRE_VOTE) {
-        return rival->is_contradicted;
+        return suspect->is_contradicted;
     }
-    /* Its responses still pass, so that this member can lead it. */
+    /* Drop only what the suspect sends as a leader. Its responses still pass, so that this member can lead it. */
     bool is_leading = message->type == RAFT_MSG_APP || message->type == RAFT_MSG_HEARTBEAT ||
                       message->type == RAFT_MSG_SNAP || message->type == RAFT_MSG_TIMEOUT_NOW ||
                       message->type == RAFT_MSG_READ_INDEX_RESP;
-    return rival->is_contradicted && is_leading && message->term == rival->term;
+    return suspect->is_contradicted && is_leading && message->term == suspect->term;
 }
 
 static void divergence_tick(struct server *server)
@@ -181,11 +192,11 @@ static void divergence_tick(struct server *server)
     struct divergence *divergence = server->member_status->divergence;
     mono_ns now = loop_now(server->loop);
     for (size_t i = divergence->count; i-- > 0;) {
-        struct rival *rival = &divergence->rivals[i];
-        if (now >= rival->until) {
-            *rival = divergence->rivals[--divergence->count];
-        } else if (now - rival->requested_at >= SERVER_READ_RETRY_NS) {
-            request_read_index(server, rival);
+        struct suspect *suspect = &divergence->suspects[i];
+        if (now >= suspect->expires_at) {
+            *suspect = divergence->suspects[--divergence->count];
+        } else if (now - suspect->requested_at >= SERVER_READ_RETRY_NS) {
+            request_read_index(server, suspect);
         }
     }
 }

@@ -26,7 +26,7 @@ bool divergence_intercepts(struct server *server, const struct raft_message *mes
 /* Call it after dropping a leader's `message` that contradicts this member's history. */
 void divergence_on_conflict(struct server *server, const struct raft_message *message);
 /* Requests a read index from `leader`, whose log seems shorter than this member's committed log. */
-void divergence_suspect(struct server *server, raft_id leader);
+void divergence_on_short_log(struct server *server, raft_id leader);
 
 /* Sends a read index request that bypasses Raft, which may follow another leader or none. */
 void divergence_request_read_index(struct server *server, raft_id leader, uint64_t context);

@@ -5,19 +5,20 @@
 
 #define RESPONSE_LEN_MAX 256
 
+/* Another voter, and what it has last said about its contact with a leader. */
 struct elector {
     struct server *server;
     member_id id;
-    struct peer_call *call;
+    struct peer_call *call;   /* the request in flight, or NULL */
     mono_ns leaderless_until; /* Its last response of "false" is valid until this time. */
 };
 
 struct electorate {
-    struct elector of[RAFT_MEMBERS_MAX]; /* by position among the voters */
+    struct elector electors[RAFT_MEMBERS_MAX]; /* by position among the voters */
 };
 
-/* A "true" leaves the previous response valid: the new leader's first message is then on its way here. A failed
- * request is no evidence, and src/peer logs the state of the link. */
+/* Records a response of "false" (no leader). A "true" leaves the previous response valid: the new leader's first
+ * message is then on its way here. A failed request is no evidence, and src/peer logs the state of the link. */
 static void on_response(void *ctx, const struct peer_response *response)
 {
     struct elector *elector = ctx;
@@ -34,7 +35,7 @@ bool electorate_is_leaderless(const struct server *server)
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
     size_t count = 0;
     for (size_t i = 0; i < voters->count; i++) {
-        const struct elector *elector = &server->member_status->electorate->of[i];
+        const struct elector *elector = &server->member_status->electorate->electors[i];
         count +=
             voters->ids[i] == server->machine->member_id ||
             (elector->id == voters->ids[i] && loop_now(server->loop) < elector->leaderless_until);
@@ -42,6 +43,7 @@ bool electorate_is_leaderless(const struct server *server)
     return count >= quorum_size(voters->count);
 }
 
+/* Queries each connected etcd.c voter while this member's service is degraded and it has no contact with a leader. */
 static void electorate_tick(struct server *server)
 {
     if (server->member_status->state.service == SERVICE_NORMAL || server_has_contact(server)) {
@@ -54,7 +56,7 @@ static void electorate_tick(struct server *server)
                                          .response_max = RESPONSE_LEN_MAX,
                                          .is_frequent = true};
     for (size_t i = 0; i < voters->count; i++) {
-        struct elector *elector = &server->member_status->electorate->of[i];
+        struct elector *elector = &server->member_status->electorate->electors[i];
         if (elector->id != voters->ids[i]) {
             peer_call_cancel(&elector->call);
             *elector = (struct elector){.server = server, .id = voters->ids[i]};
@@ -74,7 +76,7 @@ static void electorate_load(struct server *server)
 static void electorate_stop(struct server *server)
 {
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
-        peer_call_cancel(&server->member_status->electorate->of[i].call);
+        peer_call_cancel(&server->member_status->electorate->electors[i].call);
     }
 }
 

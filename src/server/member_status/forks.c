@@ -1,3 +1,11 @@
+/* Detects forks: members that continue different Raft logs under one cluster ID (forks.h). The term history has one
+ * record per term, with a random ID that the term's leader chose and the range of entries known to be committed in it.
+ *
+ *   1. Each member extends its history from its own committed log: record_committed_terms().
+ *   2. Leaders and candidates attach their history to their messages: forks_write().
+ *   3. The receiver compares it with its own, and drops the message if they conflict: forks_reject().
+ *   4. Otherwise a follower copies the leader's records: adopt_leader_history(). Its responses then confirm that.
+ *   5. The leader omits the history from heartbeats to a follower that keeps confirming it: is_confirmed(). */
 #include "server/member_status/forks.h"
 
 #include "base/planted.h"
@@ -7,11 +15,13 @@
 /* A follower that has been silent for this many heartbeat intervals may have restarted from another disk. */
 #define CONFIRMATION_HEARTBEATS 3
 
+/* A member in one term. */
 struct leadership {
     raft_id id;
     raft_term term;
 };
 
+/* A follower's latest confirmation that it has adopted this leader's history. */
 struct confirmation {
     struct leadership of; /* `id` is the follower's. */
     mono_ns at;
@@ -21,16 +31,17 @@ struct forks {
     struct term_history history;
     struct state_file *file;
     bool is_unsaved;
-    uint64_t bound_segment;
-    bool is_bound_after_publishing;
-    bool has_crossed;
+    uint64_t bound_segment;         /* the WAL segment at the last tick; see forks_tick() */
+    bool is_bound_after_publishing; /* server->has_published at the last tick */
+    /* With --on-inconsistency=report, it has followed a leader despite a conflict. */
+    bool followed_conflicting_leader;
     bool began_without_history;
-    raft_index began_at;         /* the last entry at the start */
-    raft_index observed;         /* The history covers the committed log up to this entry. */
-    struct leadership committer; /* This leader has last advanced the commit index. */
-    struct leadership compared;  /* This leader's history agrees with the own one. */
-    struct leadership adopted;   /* The own history includes this leader's. */
-    struct leadership refused;   /* This candidate's history conflicts with the own one. */
+    raft_index startup_last_index; /* the last entry at the start */
+    raft_index observed;           /* The history covers the committed log up to this entry. */
+    struct leadership committing_leader; /* This leader has last advanced the commit index. */
+    struct leadership matching_leader;   /* This leader's history agrees with the own one. */
+    struct leadership adopted_leader;    /* The own history includes this leader's. */
+    struct leadership refused_candidate; /* This candidate's history conflicts with the own one. */
     /* On a leader, these are the last confirmations of its followers. */
     struct confirmation confirmations[RAFT_MEMBERS_MAX];
     size_t confirmation_count;
@@ -43,6 +54,7 @@ static bool is_same(struct leadership a, raft_id id, raft_term term)
     return a.id == id && a.term == term;
 }
 
+/* Returns the term of an entry, or 0 if the Raft log does not have it. */
 static raft_term term_at(const struct raft *raft, raft_index index)
 {
     raft_term term = 0;
@@ -51,24 +63,24 @@ static raft_term term_at(const struct raft *raft, raft_index index)
 
 /* ---- this member's history ------------------------------------------------------------------- */
 
-static void forget(struct forks *forks)
+static void clear_history(struct forks *forks)
 {
     forks->is_unsaved |= forks->history.count > 0;
     forks->history.count = 0;
 }
 
-/* Adds a fact to the history. The Raft log takes precedence: it contradicts the history only if the WAL was
- * exchanged without member/terms, or a leader that sends no history has replaced it. */
-static void record(struct server *server, const struct term_record *fact)
+/* Adds a record to the history, and first discards a history that contradicts it. That happens only if the WAL was
+ * exchanged without member/terms, or a leader that sends no history has replaced the log. */
+static void add_record(struct server *server, const struct term_record *record)
 {
     struct forks *forks = server->member_status->forks;
-    if (term_history_conflict(&forks->history, fact) != NULL) {
+    if (term_history_conflict(&forks->history, record) != NULL) {
         LOG_WARN(&server->log,
                  "the recorded history of terms does not match the Raft log; discarding it",
-                 log_u64("term", fact->term));
-        forget(forks);
+                 log_u64("term", record->term));
+        clear_history(forks);
     }
-    forks->is_unsaved |= term_history_add(&forks->history, fact);
+    forks->is_unsaved |= term_history_add(&forks->history, record);
 }
 
 /* Returns the last entry up to `high` that has the term of entry `low`. */
@@ -87,7 +99,7 @@ static raft_index end_of_term(const struct raft *raft, raft_index low, raft_inde
 }
 
 /* Records what has been committed since the last call. */
-static void observe(struct server *server)
+static void record_committed_terms(struct server *server)
 {
     struct forks *forks = server->member_status->forks;
     const struct raft *raft = node_raft(server->node);
@@ -96,24 +108,24 @@ static void observe(struct server *server)
     while (forks->observed < status.hard_state.commit) {
         raft_index base = status.first_index - 1; /* Raft still knows the term of this entry. */
         bool has_gap = forks->observed < base;
-        struct term_record fact = {.first = has_gap ? base : forks->observed + 1};
+        struct term_record record = {.first = has_gap ? base : forks->observed + 1};
         if (has_gap && !server->is_leader) {
             /* A snapshot has skipped entries. The leader's history supplies their terms. */
-            forks->adopted = (struct leadership){0};
+            forks->adopted_leader = (struct leadership){0};
         }
-        fact.term = term_at(raft, fact.first);
-        fact.last = forks->observed = end_of_term(raft, fact.first, status.hard_state.commit);
-        if (fact.term != 0) {
-            record(server, &fact);
+        record.term = term_at(raft, record.first);
+        record.last = forks->observed = end_of_term(raft, record.first, status.hard_state.commit);
+        if (record.term != 0) {
+            add_record(server, &record);
         }
-        if (fact.term == status.hard_state.term && status.lead != RAFT_NONE) {
-            forks->committer = (struct leadership){.id = status.lead, .term = fact.term};
+        if (record.term == status.hard_state.term && status.lead != RAFT_NONE) {
+            forks->committing_leader = (struct leadership){.id = status.lead, .term = record.term};
         }
     }
 }
 
 /* Stores the history if it has changed. A single-member cluster has no peer to compare with, and skips the write. */
-static void save(struct server *server)
+static void save_history(struct server *server)
 {
     struct forks *forks = server->member_status->forks;
     struct buf bytes = {0};
@@ -126,11 +138,11 @@ static void save(struct server *server)
     buf_fini(&bytes);
 }
 
-/* Adopts the part of the leader's history that holds for this member's log, and no more: this member may yet
- * continue another history without the entries that it lacks. With one entry of the leader's term, it has all
- * earlier entries of that leader. */
-static void adopt(struct server *server, const struct raft_message *heartbeat,
-                  const struct term_history *leaders)
+/* Copies the leader's records up to the last term that this member's log is known to share, and no further: this
+ * member may yet continue another history without the entries that it lacks. If its last entry is of the leader's
+ * term, it has all earlier entries of that leader. */
+static void adopt_leader_history(struct server *server, const struct raft_message *heartbeat,
+                                 const struct term_history *leader_history)
 {
     struct forks *forks = server->member_status->forks;
     const struct raft *raft = node_raft(server->node);
@@ -138,30 +150,32 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
     raft_status(raft, &status);
     raft_index commit = status.hard_state.commit;
     bool is_current = term_at(raft, status.last_index) == heartbeat->term;
-    raft_term reached = is_current ? heartbeat->term : term_at(raft, commit);
-    for (size_t i = 0; i < leaders->count && leaders->records[i].term <= reached; i++) {
-        struct term_record fact = leaders->records[i];
-        if (fact.term == reached) {
-            fact.first = fact.first <= commit ? fact.first : 0;
-            fact.last = fact.first;
+    raft_term last_shared_term = is_current ? heartbeat->term : term_at(raft, commit);
+    for (size_t i = 0;
+         i < leader_history->count && leader_history->records[i].term <= last_shared_term; i++) {
+        struct term_record record = leader_history->records[i];
+        /* Of the last shared term, claim only the first entry, and only if it is committed here. */
+        if (record.term == last_shared_term) {
+            record.first = record.first <= commit ? record.first : 0;
+            record.last = record.first;
         }
-        record(server, &fact);
+        add_record(server, &record);
     }
     if (is_current) {
-        forks->adopted = (struct leadership){.id = heartbeat->from, .term = heartbeat->term};
+        forks->adopted_leader = (struct leadership){.id = heartbeat->from, .term = heartbeat->term};
     }
-    save(server);
+    save_history(server);
 }
 
-bool forks_has_crossed(const struct server *server)
+bool forks_followed_conflicting_leader(const struct server *server)
 {
-    return server->member_status->forks->has_crossed;
+    return server->member_status->forks->followed_conflicting_leader;
 }
 
 enum data_origin forks_data_origin(const struct server *server)
 {
     const struct forks *forks = server->member_status->forks;
-    if (server->machine->applied > forks->began_at) {
+    if (server->machine->applied > forks->startup_last_index) {
         return ORIGIN_CLUSTER;
     }
     if (server->member_status->origin.is_restored) {
@@ -173,9 +187,9 @@ enum data_origin forks_data_origin(const struct server *server)
 void forks_on_install(struct server *server)
 {
     struct forks *forks = server->member_status->forks;
-    if (forks->has_crossed) {
-        forget(forks);
-        forks->has_crossed = false;
+    if (forks->followed_conflicting_leader) {
+        clear_history(forks);
+        forks->followed_conflicting_leader = false;
         forks->observed = 0;
     }
 }
@@ -200,7 +214,7 @@ static void note_confirmation(struct server *server, const struct raft_message *
     }
     struct confirmation *confirmation = find_confirmation(forks, response->from, response->term);
     if (confirmation == NULL) {
-        /* Former members may have filled the table; the current ones confirm again. */
+        /* Empty the table if former members have filled it; the current ones confirm again. */
         forks->confirmation_count %= ARRAY_LEN(forks->confirmations);
         confirmation = &forks->confirmations[forks->confirmation_count++];
     }
@@ -208,7 +222,8 @@ static void note_confirmation(struct server *server, const struct raft_message *
                                           .at = loop_now(server->loop)};
 }
 
-/* Reads cause many heartbeats, so they omit the history while the same process keeps confirming it. */
+/* Returns true if the follower has confirmed the history recently, and on its current connection. Heartbeats then
+ * omit the history, because reads cause many of them. */
 static bool is_confirmed(struct server *server, const struct raft_message *heartbeat)
 {
     const struct confirmation *confirmation =
@@ -240,16 +255,18 @@ void forks_write(struct server *server, const struct raft_message *message,
                  struct peer_extensions *extensions)
 {
     struct forks *forks = server->member_status->forks;
-    extensions->confirms_history = is_same(forks->adopted, message->to, message->term);
+    extensions->confirms_history = is_same(forks->adopted_leader, message->to, message->term);
     if ((!is_vote_request(message) && !is_from_leader(message)) ||
         (message->type == RAFT_MSG_HEARTBEAT && is_confirmed(server, message)) ||
         member_status__is_upstream(server, message->to)) {
         return;
     }
-    observe(server);
+    record_committed_terms(server);
     extensions->history = &forks->history;
 }
 
+/* Logs and handles a history that conflicts with this member's in `term`. Returns true if the message must be
+ * dropped. */
 static bool on_conflict(struct server *server, const struct raft_message *message, raft_term term)
 {
     bool only_reports = server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
@@ -263,12 +280,13 @@ static bool on_conflict(struct server *server, const struct raft_message *messag
                   log_str("remedy", "copy all data directories, and stop the members of the "
                                     "history that is to be discarded"));
     }
-    server->member_status->forks->has_crossed |= only_reports && is_from_leader(message);
+    server->member_status->forks->followed_conflicting_leader |=
+        only_reports && is_from_leader(message);
     if (!only_reports && is_vote_request(message)) {
-        server->member_status->forks->refused =
+        server->member_status->forks->refused_candidate =
             (struct leadership){.id = message->from, .term = message->term};
     }
-    if (guard_detects_rival(server, message)) {
+    if (guard_report_if_second_leader(server, message)) {
         return true;
     }
     if (!only_reports && is_from_leader(message)) {
@@ -277,10 +295,12 @@ static bool on_conflict(struct server *server, const struct raft_message *messag
     return !only_reports;
 }
 
-/* Returns an uncommitted term of the own log that is not the other history's term of that number, or 0. Raft would
- * match such entries by term and index. Once any entry of a term is committed, so is the log of its leader up to its
- * first entry, and that is where the own entries of the term begin. */
-static raft_term find_foreign_tail(const struct raft *raft, const struct term_history *theirs)
+/* Checks the uncommitted end of the log, which the history does not cover, and which Raft would match by term and
+ * index alone. Returns a term that begins there, and that `theirs` has committed with a different first entry or
+ * predecessor; or 0. Committing any entry of a term commits its leader's log up to the term's first entry, so both
+ * must agree. */
+static raft_term find_conflict_in_uncommitted(const struct raft *raft,
+                                              const struct term_history *theirs)
 {
     struct raft_status status;
     raft_status(raft, &status);
@@ -304,52 +324,57 @@ bool forks_reject(struct server *server, const struct raft_message *message,
 {
     struct forks *forks = server->member_status->forks;
     const struct term_history *theirs = extensions->history;
+    /* An upstream leader sends no history, so Raft compares the content of its entries instead. */
     if (message->type == RAFT_MSG_APP) {
         raft_set_compares_content(node_raft(server->node),
                                   member_status__is_upstream(server, message->from) &&
                                       server->config->inconsistency_action !=
                                           CONFIG_INCONSISTENCY_REPORT);
     }
-    /* If a refused candidate has won, its entries arrive before the heartbeat with its history. */
-    if (message->type == RAFT_MSG_APP && is_same(forks->refused, message->from, message->term) &&
-        !is_same(forks->compared, message->from, message->term)) {
+    /* Drop the entries of a refused candidate that has won, until a heartbeat shows that its history agrees. */
+    if (message->type == RAFT_MSG_APP &&
+        is_same(forks->refused_candidate, message->from, message->term) &&
+        !is_same(forks->matching_leader, message->from, message->term)) {
         return true;
     }
     if (extensions->confirms_history) {
         note_confirmation(server, message);
     }
     if (theirs == NULL || PLANTED(history_ignored) || PLANTED(fork_serves)) {
-        return guard_detects_rival(server, message);
+        return guard_report_if_second_leader(server, message);
     }
-    observe(server);
+    record_committed_terms(server);
     const struct term_record *conflict = term_history_compare(&forks->history, theirs);
-    raft_term term =
-        conflict != NULL ? conflict->term : find_foreign_tail(node_raft(server->node), theirs);
+    raft_term term = conflict != NULL
+                         ? conflict->term
+                         : find_conflict_in_uncommitted(node_raft(server->node), theirs);
     if (term != 0) {
         return on_conflict(server, message, term);
     }
     if (message->type == RAFT_MSG_HEARTBEAT) {
-        forks->compared = (struct leadership){.id = message->from, .term = message->term};
+        forks->matching_leader = (struct leadership){.id = message->from, .term = message->term};
     }
     if (message->type == RAFT_MSG_HEARTBEAT &&
         message->term == raft_current_term(node_raft(server->node))) {
-        adopt(server, message, theirs);
+        adopt_leader_history(server, message, theirs);
     }
-    return guard_detects_rival(server, message);
+    return guard_report_if_second_leader(server, message);
 }
 
-bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat)
+bool forks_leader_may_lack_commits(const struct server *server,
+                                   const struct raft_message *heartbeat)
 {
     const struct forks *forks = server->member_status->forks;
-    return forks->committer.id != RAFT_NONE &&
-           !is_same(forks->committer, heartbeat->from, heartbeat->term) &&
-           !is_same(forks->compared, heartbeat->from, heartbeat->term);
+    return forks->committing_leader.id != RAFT_NONE &&
+           !is_same(forks->committing_leader, heartbeat->from, heartbeat->term) &&
+           !is_same(forks->matching_leader, heartbeat->from, heartbeat->term);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* The file is bound to the WAL again in each segment, because old ones are purged. It is also bound after the member has
- * published itself: until that entry, the WALs of two restores or of two copies of an image can be equal. */
+/* Updates and saves the history. The file is bound to a position in the WAL, so that it is not used with another
+ * WAL. It is rewritten in each new segment, because old ones are purged, and after the member has published itself:
+ * until that entry, the WALs of two restores or of two copies of an image can be equal. */
 static void forks_tick(struct server *server)
 {
     struct forks *forks = server->member_status->forks;
@@ -358,21 +383,22 @@ static void forks_tick(struct server *server)
                          server->has_published != forks->is_bound_after_publishing;
     forks->bound_segment = segment;
     forks->is_bound_after_publishing = server->has_published;
-    observe(server);
-    save(server);
+    record_committed_terms(server);
+    save_history(server);
 }
 
+/* On a new leader, records its term under a random ID, which distinguishes it from the same term of a fork. */
 static void forks_leader_changed(struct server *server)
 {
     struct forks *forks = server->member_status->forks;
     raft_term term = raft_current_term(node_raft(server->node));
-    if (!server->is_leader || is_same(forks->adopted, server->machine->member_id, term)) {
+    if (!server->is_leader || is_same(forks->adopted_leader, server->machine->member_id, term)) {
         return;
     }
-    struct term_record fact = {.term = term, .id = MAX(env_random_u64(server->options.env), 1)};
-    forks->adopted = (struct leadership){.id = server->machine->member_id, .term = term};
+    struct term_record record = {.term = term, .id = MAX(env_random_u64(server->options.env), 1)};
+    forks->adopted_leader = (struct leadership){.id = server->machine->member_id, .term = term};
     forks->confirmation_count = 0;
-    record(server, &fact);
+    add_record(server, &record);
     forks_tick(server);
 }
 
@@ -402,13 +428,13 @@ static void forks_load(struct server *server)
     buf_fini(&bytes);
     if (state_file_outlived_binding(forks->file) ||
         is_outdated(&forks->history, node_raft(server->node))) {
-        forget(forks);
+        clear_history(forks);
     }
     raft_status(node_raft(server->node), &status);
     forks->began_without_history = forks->history.count == 0;
-    forks->began_at = status.last_index;
+    forks->startup_last_index = status.last_index;
     term_history_truncate(&forks->history, status.hard_state.term, status.last_index);
-    observe(server);
+    record_committed_terms(server);
 }
 
 static void forks_stop(struct server *server)

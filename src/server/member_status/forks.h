@@ -24,7 +24,8 @@ bool forks_reject(struct server *server, const struct raft_message *message,
                   const struct peer_extensions *extensions);
 /* Returns true if this member has committed entries with another leader since its start, and the sender of
  * `heartbeat` has not shown that it has them. */
-bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat);
+bool forks_leader_may_lack_commits(const struct server *server,
+                                   const struct raft_message *heartbeat);
 /* Call it when another member's database has replaced this one's. */
 void forks_on_install(struct server *server);
 

@@ -11,14 +11,15 @@
  * A leader knows only the acknowledgements of its own term. If the leader has changed since the member last ran,
  * the rollback goes unnoticed, and the member catches up like any other that was down.
  *
- * An image from when its member was the only voter elects itself. It learns of the real cluster from that cluster's
- * leader, or from the endpoints of --join (survey.c).
+ * A member that restarts on a disk image from when it was the only voter elects itself. It learns of the real cluster
+ * from that cluster's leader, or from the endpoints of --join (survey.c).
  *
- * An operator who reverts all disks may start one host too early, which marks it. So a restarted member with that
- * mark requests a read index from the leader, and takes no part in Raft until then. An index below the lost entry
+ * A member that detects a rollback writes the "mark", the file member/rolled-back, and exits. That also happens if
+ * an operator reverts all disks and starts one host too early. So a member that restarts with the
+ * mark requests a read index from the leader, and takes no part in Raft until it has one. An index below the lost entry
  * proves that a majority has lost it too, and lifts the mark. At any other index the member exits again.
  *
- * Compatibility: upstream panics on such a heartbeat. */
+ * Compatibility: upstream panics on a heartbeat that commits beyond the end of its log. */
 #include "server/member_status/member_status_priv.h"
 
 #include "base/planted.h"
@@ -31,11 +32,11 @@
 
 struct guard {
     struct metric *invalid_total;
-    uint64_t logged_count;
-    mono_ns next_log_at;
-    mono_ns next_error_at;
-    raft_index lost_index;
-    uint64_t context; /* It identifies the read index requests of a marked member. */
+    uint64_t logged_count; /* the number of invalid messages at the last log line */
+    mono_ns next_log_at;   /* rate limit for the log of invalid messages */
+    mono_ns next_error_at; /* rate limit for all other log lines */
+    raft_index lost_index; /* the entry that this member has acknowledged and lost; 0: none */
+    uint64_t context;      /* It identifies the read index requests of a marked member. */
     mono_ns next_request_at;
 };
 
@@ -60,8 +61,8 @@ static void log_invalid(struct server *server)
     guard->logged_count = invalid->count;
 }
 
-/* The membership is current only once this member has published itself. */
-bool guard_is_alone_without(const struct server *server, member_id id)
+/* `has_published` is required because the applied membership is current only from then on. */
+bool guard_leads_alone_unaware_of(const struct server *server, member_id id)
 {
     const struct member_set *members = server->machine->members;
     return server->is_leader && server->has_published &&
@@ -69,9 +70,9 @@ bool guard_is_alone_without(const struct server *server, member_id id)
            !member_set_is_removed(members, id);
 }
 
-/* Every member of a cluster was added through its log. So, unless a recovery lies between them, the side that does
- * not know the other is the old one. */
-void guard_report_outgrown(struct server *server, member_id other)
+/* Every member was added through the log, so this member's disk is the old one if it has never heard of `other`.
+ * That does not follow after a restore or a forced new cluster, where the conflict is only logged. */
+void guard_report_unknown_member(struct server *server, member_id other)
 {
     struct errbuf detail;
     if (server->member_status->origin.was_recovered) {
@@ -91,7 +92,7 @@ void guard_report_outgrown(struct server *server, member_id other)
     (void)member_status_report(server, EVIDENCE_LOST_ENTRIES, detail.text);
 }
 
-bool guard_detects_rival(struct server *server, const struct raft_message *message)
+bool guard_report_if_second_leader(struct server *server, const struct raft_message *message)
 {
     const struct raft *raft = node_raft(server->node);
     if ((message->type != RAFT_MSG_HEARTBEAT && message->type != RAFT_MSG_APP) ||
@@ -99,8 +100,8 @@ bool guard_detects_rival(struct server *server, const struct raft_message *messa
         message->to != server->machine->member_id || message->from == message->to) {
         return false;
     }
-    if (guard_is_alone_without(server, message->from)) {
-        guard_report_outgrown(server, message->from);
+    if (guard_leads_alone_unaware_of(server, message->from)) {
+        guard_report_unknown_member(server, message->from);
     } else if (may_log_error(server)) {
         LOG_ERROR(&server->log,
                   "another member leads in the same term; the disk of a voter was rolled back",
@@ -112,8 +113,8 @@ bool guard_detects_rival(struct server *server, const struct raft_message *messa
 
 void guard_on_other_history(struct server *server, const struct raft_message *message)
 {
-    if (guard_is_alone_without(server, message->from)) {
-        guard_report_outgrown(server, message->from);
+    if (guard_leads_alone_unaware_of(server, message->from)) {
+        guard_report_unknown_member(server, message->from);
     } else {
         divergence_on_conflict(server, message);
     }
@@ -132,11 +133,13 @@ void guard_on_invalid_message(struct server *server, const struct raft_message *
                   "back, that member may hold the only copy of acknowledged writes",
                   log_hex("member-id", message->from));
     }
+    /* The heartbeat commits entries that this member has acknowledged and no longer has. The member exits, unless it
+     * has since committed entries with another leader. */
     if (message->type == RAFT_MSG_HEARTBEAT &&
         raft_last_invalid(node_raft(server->node))->is_log_lost && !PLANTED(rollback_ignored)) {
         struct raft_status raft;
         struct errbuf evidence;
-        if (forks_doubt_leader(server, message) && !PLANTED(stale_leader_stops)) {
+        if (forks_leader_may_lack_commits(server, message) && !PLANTED(stale_leader_stops)) {
             divergence_on_conflict(server, message);
             return;
         }
@@ -158,6 +161,8 @@ raft_index guard_lost_index(const struct server *server)
     return server->member_status->guard->lost_index;
 }
 
+/* Handles the leader's read index on a marked member: exits again if the cluster has the lost entry, and otherwise
+ * deletes the mark. */
 static void on_read_index(struct server *server, const struct raft_message *response)
 {
     struct errbuf text;

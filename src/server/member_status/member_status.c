@@ -1,7 +1,14 @@
-/* Keeps the member's state, makes it durable, and acts on its changes.
+/* Keeps the member's state (transitions.h), makes it durable, and acts on its changes.
  *
- * Safety state is written on the event loop, before anything else can happen, unless the member serves clients both
- * before and after the change. A crash may then forget a confirmation or a mere report, which the next comparison repeats. */
+ * member_status_report() is the core: it applies one piece of evidence, and carries out what the new state requires.
+ *
+ *   - The verdict on the data is stored in member/standing. If the member is fenced before or after the change, the
+ *     write blocks the event loop, so that nothing happens first. Otherwise a crash may lose it, and the next comparison
+ *     repeats it.
+ *   - A member that loses MAY_SHOW_DATA is "fenced": its requests are failed and its large responses aborted.
+ *   - A member that loses MAY_RUN exits. If it is rolled back or diverged, it first writes a "mark", a file that keeps
+ *     it from rejoining with this data directory. The mark is written twice: at once, and again with a binding to the
+ *     WAL when that is idle. */
 #include "server/member_status/member_status_priv.h"
 
 #include "base/planted.h"
@@ -41,14 +48,15 @@ void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_
 
 /* ---- the verdict on the data ----------------------------------------------------------------- */
 
-/* The corrupt file of an unverified member stays, and has the same effect at the next start. */
-static void store_verdict(const struct member_status *member_status, bool may_block)
+/* Writes member/standing. It leaves the corrupt file of a DATA_UNVERIFIED member in place, so that the next start is
+ * unverified too. */
+static void store_verdict(const struct member_status *member_status, bool is_synchronous)
 {
-    const uint8_t bytes[] = {(uint8_t)member_status->state.data, member_status->is_copy,
-                             member_status->is_kept};
+    const uint8_t bytes[] = {(uint8_t)member_status->state.data, member_status->is_leader_copy,
+                             member_status->has_safety_copy};
     if (member_status->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
-        (may_block ? state_file_store_now : state_file_store)(member_status->file,
-                                                              slice_of(bytes, sizeof(bytes)));
+        (is_synchronous ? state_file_store_now : state_file_store)(member_status->file,
+                                                                   slice_of(bytes, sizeof(bytes)));
     }
 }
 
@@ -82,26 +90,26 @@ static void log_verdict(const struct server *server)
            log_str("on-inconsistency", server->config->on_inconsistency), remedy);
 }
 
-void member_status_on_copy(struct server *server)
+void member_status_mark_leader_copy(struct server *server)
 {
-    if (!server->member_status->is_copy && !PLANTED(copy_votes)) {
-        server->member_status->is_copy = true;
+    if (!server->member_status->is_leader_copy && !PLANTED(copy_votes)) {
+        server->member_status->is_leader_copy = true;
         store_verdict(server->member_status, true);
     }
 }
 
 /* If a crash loses this record, the member makes a second copy. */
-void member_status_on_kept_data(struct server *server)
+void member_status_on_safety_copy(struct server *server)
 {
-    if (comparison_doubt(server) == DOUBT_DIFFERENT) {
-        server->member_status->is_kept = true;
+    if (comparison_get_status(server) == COMPARISON_DATA_DIFFERS) {
+        server->member_status->has_safety_copy = true;
         store_verdict(server->member_status, false);
     }
 }
 
-bool member_status_has_kept_data(const struct server *server)
+bool member_status_has_safety_copy(const struct server *server)
 {
-    return server->member_status->is_kept;
+    return server->member_status->has_safety_copy;
 }
 
 void member_status_on_install(struct server *server)
@@ -113,19 +121,21 @@ void member_status_on_install(struct server *server)
 
 /* ---- exits ----------------------------------------------------------------------------------- */
 
-static enum side_file mark_of(const struct member_status *member_status)
+static enum side_file mark_file_of(const struct member_status *member_status)
 {
     return member_status->state.phase == PHASE_DIVERGED ? SIDE_FILE_DIVERGED
                                                         : SIDE_FILE_ROLLED_BACK;
 }
 
-static void write_mark(const struct server *server, bool binds)
+/* With `binds_to_wal`, the mark also identifies the WAL, to which nothing may be appended afterwards. */
+static void write_mark(const struct server *server, bool binds_to_wal)
 {
-    const struct rollback_mark mark = {.file = mark_of(server->member_status),
+    const struct rollback_mark mark = {.file = mark_file_of(server->member_status),
                                        .evidence = server->member_status->detail.text,
                                        .lost_index = guard_lost_index(server)};
     struct errbuf why;
-    if (rollback_mark(server->config, server->options.env->disk, &mark, binds, &why) != ERR_OK) {
+    if (rollback_mark(server->config, server->options.env->disk, &mark, binds_to_wal, &why) !=
+        ERR_OK) {
         LOG_ERROR(
             &server->log,
             "cannot write the marker file that prevents a restart; do not restart this member "
@@ -134,7 +144,8 @@ static void write_mark(const struct server *server, bool binds)
     }
 }
 
-/* The mark keeps a restarted member from voting, and from accepting a snapshot that would replace its data. */
+/* Writes the mark and schedules the exit. The mark keeps a restarted member from voting, and from accepting a
+ * snapshot that would replace its data. A superseded member exits at once, without a mark. */
 static void begin_exit(struct server *server, const char *detail)
 {
     struct member_status *member_status = server->member_status;
@@ -148,6 +159,7 @@ static void begin_exit(struct server *server, const char *detail)
         loop_now(server->loop) + (member_status->state.phase == PHASE_DIVERGED ? REPORT_NS : 0);
 }
 
+/* Exits once the WAL is idle and the mark is bound to it, or without the binding after DRAIN_NS. */
 static void continue_exit(struct server *server)
 {
     struct member_status *member_status = server->member_status;
@@ -157,24 +169,25 @@ static void continue_exit(struct server *server)
     } else if (loop_now(server->loop) < member_status->exit_at + DRAIN_NS) {
         return;
     }
-    rollback_explain(server->config, mark_of(member_status), member_status->detail.text, &why);
+    rollback_explain(server->config, mark_file_of(member_status), member_status->detail.text, &why);
     fatal("%s", why.text);
 }
 
 /* ---- transitions ----------------------------------------------------------------------------- */
 
-/* If the others elect nobody, a fenced member has the longest log. It then leads until it can hand over. */
+/* Bars a fenced member from campaigning, unless the others have elected nobody for a while. It may then have the
+ * longest log, and leads until it can hand over. */
 static void update_candidacy(const struct server *server)
 {
     struct raft *raft = node_raft(server->node);
-    bool is_needed =
+    bool is_leaderless =
         raft_leaderless_ticks(raft) >= LEADERLESS_TIMEOUTS * server->config->election_ticks &&
         !PLANTED(fenced_never_leads);
-    raft_set_barred(raft, !member_status_may(server, is_needed ? MAY_CAMPAIGN : MAY_LEAD));
+    raft_set_barred(raft, !member_status_may(server, is_leaderless ? MAY_CAMPAIGN : MAY_LEAD));
 }
 
-/* Returns the permissions that the member has lost. */
-static unsigned enter(struct server *server, struct member_state state)
+/* Sets the state and its permissions. Returns the permissions that the member has lost. */
+static unsigned set_state(struct server *server, struct member_state state)
 {
     struct member_status *member_status = server->member_status;
     unsigned before = member_status->permissions;
@@ -189,16 +202,16 @@ bool member_status_report(struct server *server, enum evidence evidence, const c
     struct member_status *member_status = server->member_status;
     struct member_state from = member_status->state;
     struct member_state to = member_state_next(from, evidence);
-    bool confirms_copy = member_status->is_copy && evidence == EVIDENCE_LIKE_MAJORITY;
+    bool confirms_copy = member_status->is_leader_copy && evidence == EVIDENCE_LIKE_MAJORITY;
     if (to.phase == from.phase && to.data == from.data && to.service == from.service &&
         !confirms_copy) {
         return false;
     }
     bool was_fenced = server_is_fenced(server);
-    unsigned lost = enter(server, to);
+    unsigned lost = set_state(server, to);
     if (to.data != from.data || confirms_copy) {
-        member_status->is_copy = member_status->is_copy && !confirms_copy;
-        member_status->is_kept = member_status->is_kept && to.data != DATA_SOUND;
+        member_status->is_leader_copy = member_status->is_leader_copy && !confirms_copy;
+        member_status->has_safety_copy = member_status->has_safety_copy && to.data != DATA_SOUND;
         store_verdict(member_status, was_fenced || server_is_fenced(server));
     }
     if (to.data != from.data) {
@@ -260,7 +273,9 @@ bool member_status_began_forced(const struct server *server)
     return server->member_status->origin.is_forced;
 }
 
-static void watch_own_log(struct server *server)
+/* Ends PHASE_REPLAYING once the applied membership is current, and then reports whether this member has been
+ * removed. */
+static void end_replay_if_done(struct server *server)
 {
     const struct member_status *member_status = server->member_status;
     const struct machine *machine = server->machine;
@@ -278,7 +293,7 @@ static void watch_own_log(struct server *server)
 static void member_status_turn(struct server *server)
 {
     struct member_status *member_status = server->member_status;
-    watch_own_log(server);
+    end_replay_if_done(server);
     if (member_status->is_notification_due && member_status->on_service != NULL) {
         member_status->on_service(member_status->on_service_ctx, member_status->is_newly_fenced);
         member_status->is_notification_due = false;
@@ -309,16 +324,17 @@ static void member_status_load(struct server *server)
         metrics_gauge(server->options.metrics, "etcdc_server_data_inconsistent",
                       "1 if this member's data differs from that of the majority of voters.", "");
     member_status->file = server__open_state_file(server, SIDE_FILE_MEMBER_STATUS, &stored);
+    /* The file has one byte each for the verdict, `is_leader_copy` and, optionally, `has_safety_copy`. */
     if (stored.len >= 2 && stored.data[0] <= DATA_OUTVOTED) {
         state.data = (enum data_verdict)stored.data[0];
-        member_status->is_copy = stored.data[1] != 0;
-        member_status->is_kept = stored.len >= 3 && stored.data[2] != 0;
+        member_status->is_leader_copy = stored.data[1] != 0;
+        member_status->has_safety_copy = stored.len >= 3 && stored.data[2] != 0;
     } else if (stored.len > 0 || state_file_was_unreadable(member_status->file)) {
         state = member_state_next(state, EVIDENCE_VERDICT_LOST);
-        member_status->is_copy = true; /* The database may be a copy. */
+        member_status->is_leader_copy = true; /* The database may be a copy. */
     }
     buf_fini(&stored);
-    (void)enter(server, state);
+    (void)set_state(server, state);
 }
 
 static void member_status_start(struct server *server)
@@ -329,7 +345,7 @@ static void member_status_start(struct server *server)
     if (server->member_status->state.data != DATA_SOUND) {
         log_verdict(server);
     }
-    watch_own_log(server);
+    end_replay_if_done(server);
 }
 
 static void member_status_stop(struct server *server)

@@ -29,7 +29,7 @@ extern const struct background_task progress_task;
 extern const struct background_task refusals_task;
 extern const struct background_task survey_task;
 
-/* What the disk shows at the start. */
+/* What the data directory shows at startup. */
 struct member_status_origin {
     raft_index membership_at; /* The applied membership may be obsolete before this entry. */
     bool is_restored;         /* The WAL has only the entries of a restore. */
@@ -86,19 +86,21 @@ void comparison_set_upstream_differs(struct server *server, bool differs);
 /* Returns the message for the member's status if it knows of an inconsistency, or NULL. */
 const char *comparison_error(const struct server *server);
 /* Returns true if this member's data is known or suspected to differ from the leader's. */
-bool comparison_has_doubt(const struct server *server);
-enum data_doubt {
-    DOUBT_NONE,
+bool comparison_suspects_difference(const struct server *server);
+/* How far the comparison of this member's data with the others' has come. */
+enum comparison_status {
+    COMPARISON_NOT_NEEDED, /* The data is trusted, or the leader runs upstream etcd and cannot compare it. */
     /* The next three states describe unverified data, as after a restore or a migration. */
-    DOUBT_UNCHECKED, /* No check covers the applied entries yet. */
-    DOUBT_CHECKING,  /* A check covers them, or this member leads. */
-    DOUBT_DISPUTED,
-    DOUBT_DIFFERENT, /* The data is outvoted, or dissents from the leader's. */
+    COMPARISON_NOT_STARTED,  /* No check covers the applied entries yet. */
+    COMPARISON_RUNNING,      /* A check covers them, or this member leads. */
+    COMPARISON_NO_MAJORITY,  /* Members differ, and no hash has a majority. */
+    COMPARISON_DATA_DIFFERS, /* The data differs from the majority's, or else from the leader's. */
 };
-enum data_doubt comparison_doubt(const struct server *server);
+enum comparison_status comparison_get_status(const struct server *server);
 /* Returns true if this member has followed a leader of a conflicting history. */
-bool forks_has_crossed(const struct server *server);
-/* No history of terms vouches for restored or migrated data, until the member has applied an entry of a leader. */
+bool forks_followed_conflicting_leader(const struct server *server);
+/* Where this member's data comes from. It is ORIGIN_RESTORE after a restore, and ORIGIN_UNKNOWN after another start
+ * without a term history, such as a migration, until the member has applied a new entry of a leader. */
 enum data_origin { ORIGIN_CLUSTER, ORIGIN_RESTORE, ORIGIN_UNKNOWN };
 enum data_origin forks_data_origin(const struct server *server);
 /* Returns true, on the leader, if that member has last reported that it is fenced. */
@@ -112,11 +114,13 @@ bool comparison_take_offer(struct server *server);
 void comparison_set_resyncing(struct server *server, bool is_paused, bool wants_database);
 /* On a leader with the majority's data, returns each request for its database once; then RAFT_NONE. */
 member_id comparison_take_request(struct server *server);
-/* Records that a copy of the data is kept, until the data is consistent again. */
-void member_status_on_kept_data(struct server *server);
-bool member_status_has_kept_data(const struct server *server);
-/* Call it before a Raft snapshot installs data that may be the leader's alone. */
-void member_status_on_copy(struct server *server);
+/* Records that safety_copy.c has kept a copy of the differing data. The record lasts until the data is consistent
+ * again. */
+void member_status_on_safety_copy(struct server *server);
+bool member_status_has_safety_copy(const struct server *server);
+/* Records durably that the database is a copy of a leader's that no majority has confirmed, so that its hash is no
+ * independent vote. Call it before a Raft snapshot installs such data. */
+void member_status_mark_leader_copy(struct server *server);
 /* Call it when another member's database has replaced this one's. */
 void member_status_on_install(struct server *server);
 

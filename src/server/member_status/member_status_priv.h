@@ -8,16 +8,17 @@ struct member_status {
     /* Only member_status.c writes the fields in this group. */
     struct member_status_origin origin;
     struct member_state state;
-    unsigned permissions;
-    bool is_copy; /* The database is that of a leader whom no majority has confirmed since. */
-    bool is_kept; /* The data has been copied since it was last sound. */
-    struct state_file *file; /* It stores `state.data`, `is_copy` and `is_kept`. */
+    unsigned permissions; /* the set of `enum permission` that follows from `state` */
+    /* The database came from a leader, and no majority has confirmed it since. */
+    bool is_leader_copy;
+    bool has_safety_copy;    /* safety_copy.c has kept a copy since the data was last consistent. */
+    struct state_file *file; /* It stores `state.data`, `is_leader_copy` and `has_safety_copy`. */
     struct metric *outvoted_metric;
     struct errbuf detail; /* of the evidence that ends the process */
     mono_ns exit_at;      /* 0: no exit is due. */
     void (*on_service)(void *ctx, bool is_newly_fenced);
     void *on_service_ctx;
-    bool is_newly_fenced;
+    bool is_newly_fenced; /* the argument for the next on_service() */
 
     bool is_notification_due; /* on_service() is due in this iteration of the loop. */
 
@@ -33,7 +34,7 @@ struct member_status {
     struct survey *survey;
 };
 
-/* Limits the rate of a log line that repeats with every message. */
+/* Rate-limits a log line: returns true at most every 10 s, and then advances *next_at. */
 static inline bool member_status__may_log(const struct server *server, mono_ns *next_at)
 {
     bool is_due = loop_now(server->loop) >= *next_at;
@@ -52,11 +53,11 @@ bool guard_intercepts(struct server *server, const struct raft_message *message)
 /* Returns the committed entry that this member has acknowledged and lost, or 0. */
 raft_index guard_lost_index(const struct server *server);
 /* Returns true if this member leads alone and has never heard of member `id`. */
-bool guard_is_alone_without(const struct server *server, member_id id);
+bool guard_leads_alone_unaware_of(const struct server *server, member_id id);
 /* Reports that this member's disk predates member `other`; after a recovery, only logs the conflict. */
-void guard_report_outgrown(struct server *server, member_id other);
+void guard_report_unknown_member(struct server *server, member_id other);
 /* Returns true if `message` comes from another leader of this leader's own term. */
-bool guard_detects_rival(struct server *server, const struct raft_message *message);
+bool guard_report_if_second_leader(struct server *server, const struct raft_message *message);
 /* Call it when a leader's history conflicts with this member's (forks.h). */
 void guard_on_other_history(struct server *server, const struct raft_message *message);
 

@@ -6,7 +6,17 @@
  *
  * The last two compare with other members, so they end at once if all are equally slow. A wait is judged against
  * the recent ones, so a member that is slow but steady keeps its clients, which may have no other endpoint.
- * Time is counted in ticks: a pause of this process says nothing about its links or its disk. */
+ * Time is counted in ticks: a pause of this process says nothing about its links or its disk.
+ *
+ * A wait is "delayed" once it has lasted twice its usual length, and "overdue" half an election timeout later.
+ * The result is evidence for transitions.h:
+ *
+ *   contact    log and apply   evidence
+ *   overdue    -               ELECTION if a quorum has no leader either, otherwise ISOLATION
+ *   delayed    -               DELAY
+ *   in time    overdue         STALL if this member's WAL is the cause, otherwise LAG
+ *   in time    delayed         DELAY
+ *   in time    in time         PROGRESS */
 #include "server/member_status/member_status_priv.h"
 
 #include "base/planted.h"
@@ -22,8 +32,9 @@
 struct wait {
     uint64_t age;      /* in ticks; at least 1 */
     uint64_t usual;    /* the longest recent wait, which decays */
-    raft_index target; /* unused for the contact */
-    bool is_unproven;  /* No wait has ended in time since the start, or since a long outage. */
+    raft_index target; /* the index that ends the wait; unused for the contact */
+    /* No wait has ended in time since the start or a long outage; counts as delayed. */
+    bool is_unproven;
 };
 
 struct member_progress {
@@ -37,7 +48,7 @@ struct member_progress {
     raft_index leader_applied;
     raft_index removal_at;  /* The entry that proposes this member's removal. */
     uint64_t removal_ticks; /* ticks left for that entry to be applied */
-    uint64_t ticks;
+    uint64_t ticks;         /* since the member began to exchange Raft messages */
 };
 
 /* ---- waits ----------------------------------------------------------------------------------- */
@@ -63,7 +74,8 @@ static bool is_overdue(const struct server *server, const struct wait *wait)
     return wait->age >= delay_limit(server, wait) + server->config->election_ticks / 2;
 }
 
-static void restart(const struct server *server, struct wait *wait, raft_index target)
+/* Ends the current wait, folds its length into `usual`, and begins the next. */
+static void restart_wait(const struct server *server, struct wait *wait, raft_index target)
 {
     wait->is_unproven = wait->age > steady_ticks_max(server);
     wait->usual -= wait->usual > 0;
@@ -76,14 +88,14 @@ static void restart(const struct server *server, struct wait *wait, raft_index t
 
 /* Advances a wait until `own` reaches its target, and then restarts it with the target `others`. Between ticks, only
  * a delayed wait ends: service then resumes immediately, and other waits stay aligned with the ticks. */
-static void follow(const struct server *server, struct wait *wait, raft_index own,
-                   raft_index others, bool is_tick)
+static void advance_wait(const struct server *server, struct wait *wait, raft_index own,
+                         raft_index others, bool is_tick)
 {
     wait->target = MIN(wait->target, others);
     if (own < wait->target) {
         wait->age += is_tick;
     } else if (is_tick || is_delayed(server, wait)) {
-        restart(server, wait, others);
+        restart_wait(server, wait, others);
     }
 }
 
@@ -106,6 +118,7 @@ static bool hears(const struct server *server, raft_id id, uint64_t ticks)
         struct raft_peer_status peer;
         raft_peer(raft, i, &peer);
         bool is_heard = peer.id == server->machine->member_id ||
+                        /* `freshness` counts down from election_ticks after each response. */
                         peer.freshness + ticks > server->config->election_ticks;
         if (peer.id == id && !is_heard) {
             return false;
@@ -121,7 +134,8 @@ bool progress_hears_quorum(const struct server *server)
     return hears(server, RAFT_NONE, 2);
 }
 
-static void follow_contact(struct server *server, bool is_tick)
+/* Advances the wait for contact, like advance_wait() does for the others. */
+static void advance_contact_wait(struct server *server, bool is_tick)
 {
     struct member_progress *state = server->member_status->progress;
     struct wait *wait = &state->contact;
@@ -133,7 +147,7 @@ static void follow_contact(struct server *server, bool is_tick)
         /* An outage or an election says nothing about the jitter of the link. */
         wait->age =
             wait->age >= server->config->election_ticks || wait->is_unproven ? 1 : wait->age;
-        restart(server, wait, 0);
+        restart_wait(server, wait, 0);
     }
     state->has_message = state->has_message && !is_tick;
 }
@@ -145,7 +159,7 @@ bool server_has_contact(const struct server *server)
 
 /* ---- the verdict ----------------------------------------------------------------------------- */
 
-static enum evidence judge_without_contact(struct server *server)
+static enum evidence evidence_without_contact(struct server *server)
 {
     struct member_progress *state = server->member_status->progress;
     if (!is_overdue(server, &state->contact)) {
@@ -158,7 +172,7 @@ static enum evidence judge_without_contact(struct server *server)
     return EVIDENCE_ISOLATION;
 }
 
-static enum evidence judge_with_contact(struct server *server, bool is_tick)
+static enum evidence evidence_with_contact(struct server *server, bool is_tick)
 {
     struct member_progress *state = server->member_status->progress;
     raft_index applied = server->machine->applied;
@@ -171,9 +185,10 @@ static enum evidence judge_with_contact(struct server *server, bool is_tick)
         return EVIDENCE_DELAY; /* A heartbeat of upstream etcd does not show how far the cluster is. */
     }
     raft_index commit = raft.hard_state.commit;
-    follow(server, &state->log, raft.usable, MAX(commit, state->leader_commit), is_tick);
-    follow(server, &state->apply, applied, state->leader_applied, is_tick);
+    advance_wait(server, &state->log, raft.usable, MAX(commit, state->leader_commit), is_tick);
+    advance_wait(server, &state->apply, applied, state->leader_applied, is_tick);
     if (is_overdue(server, &state->log) || is_overdue(server, &state->apply)) {
+        /* The entries have arrived, but are not durable yet. */
         bool waits_for_wal = raft.stable != 0 && raft.stable < state->log.target &&
                              raft.last_index >= state->log.target;
         return waits_for_wal || node_stalled_ns(server->node) > 0 ? EVIDENCE_STALL : EVIDENCE_LAG;
@@ -184,6 +199,8 @@ static enum evidence judge_with_contact(struct server *server, bool is_tick)
                : EVIDENCE_PROGRESS;
 }
 
+/* Returns true if this member always counts as keeping up: failover is off, it is not an active member, or no other
+ * voter exists. */
 static bool is_exempt(const struct server *server)
 {
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
@@ -192,15 +209,15 @@ static bool is_exempt(const struct server *server)
            (voters->count == 1 && voters->ids[0] == server->machine->member_id);
 }
 
-static void judge(struct server *server, bool is_tick)
+static void report_progress(struct server *server, bool is_tick)
 {
-    follow_contact(server, is_tick);
+    advance_contact_wait(server, is_tick);
     if (is_exempt(server)) {
         (void)member_status_report(server, EVIDENCE_PROGRESS, NULL);
     } else if (server_has_contact(server)) {
-        (void)member_status_report(server, judge_with_contact(server, is_tick), NULL);
+        (void)member_status_report(server, evidence_with_contact(server, is_tick), NULL);
     } else {
-        (void)member_status_report(server, judge_without_contact(server), NULL);
+        (void)member_status_report(server, evidence_without_contact(server), NULL);
     }
 }
 
@@ -214,7 +231,8 @@ bool progress_is_catching_up(const struct server *server)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-/* A member never learns the outcome of a write that follows its removal in the log. */
+/* Delays new writes for up to an election timeout if `entry` proposes this member's removal, because the member
+ * would never learn the outcome of a write that follows it in the log. */
 static void look_for_removal(struct server *server, const struct raft_entry *entry)
 {
     struct raftpb_conf_change change;
@@ -248,10 +266,11 @@ void progress_read(struct server *server, const struct raft_message *message,
     state->is_unheard = (extensions->notice.flags & NOTICE_UNHEARD) != 0;
     if (state->is_unheard && state->contact.age < DELAY_TICKS) {
         state->contact.age = DELAY_TICKS; /* The leader has waited that long. */
-        judge(server, false);
+        report_progress(server, false);
     }
 }
 
+/* On the leader, flags a heartbeat if its receiver or the quorum has not responded for DELAY_TICKS. */
 void progress_write(struct server *server, const struct raft_message *message,
                     struct peer_extensions *extensions)
 {
@@ -268,7 +287,7 @@ void progress_write(struct server *server, const struct raft_message *message,
 static void progress_turn(struct server *server)
 {
     if (server->member_status->state.service != SERVICE_NORMAL) {
-        judge(server, false);
+        report_progress(server, false);
     }
 }
 
@@ -280,7 +299,7 @@ static void progress_tick(struct server *server)
     }
     state->ticks++;
     state->removal_ticks -= state->removal_ticks > 0;
-    judge(server, true);
+    report_progress(server, true);
 }
 
 static void progress_load(struct server *server)

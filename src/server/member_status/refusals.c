@@ -1,22 +1,27 @@
-/* While this member may not serve, it refuses the requests of clients that will try another member.
+/* While this member may not serve (MAY_SERVE), it refuses the requests of clients that will retry on another member.
  *
- * Such a client repeats even a write, so STATUS_NOT_SERVING promises that the request has had no effect and never
- * will. A request that can wait here does so until its may_refuse() agrees, which periodic sweeps call. */
+ * Such a client repeats even a write, so the refusal, STATUS_NOT_SERVING, promises that the request has had no effect
+ * and never will. Only requests with a may_refuse() callback are refused; it returns false while the client does
+ * better to wait here. A timer, the "sweep", checks the waiting requests again for as long as the member may not serve.
+ *
+ * A fenced or removed member cannot let a request wait for service. It parks new ones in REQUEST_REFUSING and refuses
+ * them at the next sweep, which paces the client's retries. */
 #include "server/member_status/member_status_priv.h"
 
-/* A fenced or removed member refuses every attempt, one per sweep. clientv3 makes 100, so with a single endpoint they
- * last as long as a request would wait. */
+/* Sets the sweep interval. clientv3 makes 100 attempts, and each takes one sweep, so with a single endpoint they
+ * last about as long as a request timeout. */
 #define SWEEPS_PER_REQUEST_TIMEOUT 90
 
 struct refusals {
     struct server *server;
     struct timer sweep; /* It runs while the member may not serve. */
     const char *reason; /* the latest; a static string */
-    uint64_t
-        indispensable_ticks; /* For this many ticks of normal service, the quorum has needed this member. */
+    /* For this many consecutive ticks of normal service, the quorum has needed this member. */
+    uint64_t indispensable_ticks;
     struct metric *refused;
 };
 
+/* Returns true if this member is removed, marked as rolled back, or about to exit. */
 static bool is_out_of_cluster(const struct server *server)
 {
     return !member_status_may(server, MAY_CAMPAIGN) &&
@@ -46,6 +51,7 @@ bool server_may_reach_leader(const struct server *server)
            member_status_may(server, MAY_CAMPAIGN);
 }
 
+/* Returns true if this member is a voter, and the other connected voters are no quorum without it. */
 static bool is_indispensable(const struct server *server)
 {
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
@@ -69,7 +75,8 @@ static void refusals_tick(struct server *server)
     }
 }
 
-/* Connections that broke just before the outage may be a part of this member's own fault. */
+/* The others must have lacked a quorum for a whole election timeout before the outage, because connections that
+ * broke just before it may be part of this member's own fault. */
 bool server_others_may_serve(const struct server *server)
 {
     return server->member_status->state.service != SERVICE_CUT_OFF ||
@@ -84,8 +91,9 @@ const char *server_count_refusal(struct server *server)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-/* Returns false if a request that is not refused would fail. */
-static bool can_hold(const struct server *server)
+/* Returns true if a request can wait here for service to resume. On a fenced or removed member it would fail
+ * instead. */
+static bool can_let_requests_wait(const struct server *server)
 {
     return !server_is_fenced(server) && !is_out_of_cluster(server);
 }
@@ -110,7 +118,7 @@ bool server_turns_away(struct server *server, struct server_request *request)
         member_status_may(server, MAY_SERVE) || !needs_service(server, request)) {
         return false;
     }
-    if (!can_hold(server)) {
+    if (!can_let_requests_wait(server)) {
         server__await_refusal(server, request);
     } else if (request->may_refuse(request)) {
         server_reject(server, request, STATUS_NOT_SERVING);
@@ -120,9 +128,10 @@ bool server_turns_away(struct server *server, struct server_request *request)
     return true;
 }
 
-static bool is_still_served(const struct server *server, const struct server_request *request)
+/* Returns true if a sweep must leave this waiting request alone. */
+static bool is_spared_by_sweep(const struct server *server, const struct server_request *request)
 {
-    if (can_hold(server) && !request->may_refuse(request)) {
+    if (can_let_requests_wait(server) && !request->may_refuse(request)) {
         return true;
     }
     if (request->state == REQUEST_AWAITS_LEASE) {
@@ -136,7 +145,7 @@ static bool is_still_served(const struct server *server, const struct server_req
 void refusals_sweep(struct server *server)
 {
     if (server->config->client_failover) {
-        server__interrupt(server, REQUEST_ON_REFUSAL, is_still_served);
+        server__interrupt(server, REQUEST_ON_REFUSAL, is_spared_by_sweep);
     }
 }
 
@@ -162,6 +171,7 @@ static void on_sweep(struct timer *timer)
     schedule_sweep(server);
 }
 
+/* Starts the sweep when the member stops serving, and stops it when the member serves again. */
 void refusals_update(struct server *server)
 {
     struct refusals *refusals = server->member_status->refusals;

@@ -1,22 +1,23 @@
-/* Checks which cluster the endpoints of --join serve, while this member has a reason to doubt its own. That finds a
+/* Checks which cluster the endpoints of --join serve, while this member may be in the wrong one. That finds a
  * host that first ran without the flag, and a disk image from before a restore or from when its member was alone.
  *
- * A member exits if it is the only voter and its WAL shows no recovery. Others log what they find, because the
- * endpoints may lead to old machines. */
+ * On such a finding, a member exits if it is the only voter and its WAL shows no restore or forced new cluster.
+ * Other members only log it, because the endpoints may lead to old machines. */
 #include "server/member_status/member_status_priv.h"
 
 #include "bootstrap/join_survey.h"
 
 #include <inttypes.h>
 
-#define SURVEY_NS (5 * NS_PER_SEC)
+#define SURVEY_INTERVAL_NS (5 * NS_PER_SEC)
 
 struct survey {
-    struct join_survey *round;
+    struct join_survey *queries; /* the queries to all endpoints that are in flight, or NULL */
     mono_ns next_survey_at;
     mono_ns next_log_at;
 };
 
+/* Returns true if this member leads a cluster with fewer voters than a quorum of --cluster-size. */
 static bool is_undersized(const struct server *server)
 {
     return server->is_leader && server->has_published &&
@@ -49,6 +50,7 @@ static void on_foreign_cluster(struct server *server, const char *endpoint, uint
     }
 }
 
+/* Handles one endpoint's response: the IDs of its cluster and of its member. */
 static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster_id, uint64_t id)
 {
     struct server *server = ctx;
@@ -57,12 +59,12 @@ static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster
     }
     if (cluster_id != server->machine->cluster_id) {
         on_foreign_cluster(server, endpoint, cluster_id);
-    } else if (guard_is_alone_without(server, id)) {
-        guard_report_outgrown(server, id);
+    } else if (guard_leads_alone_unaware_of(server, id)) {
+        guard_report_unknown_member(server, id);
     }
 }
 
-/* Returns true if this member has a reason for doubt: it is alone, in too small a cluster, or without a leader. */
+/* Returns true if this member may be in the wrong cluster: it is alone, in too small a cluster, or without a leader. */
 static bool wants_survey(const struct server *server)
 {
     if (server->config->join.count == 0 || server->is_stopping ||
@@ -71,13 +73,13 @@ static bool wants_survey(const struct server *server)
     }
     uint64_t leaderless_ns = (uint64_t)raft_leaderless_ticks(node_raft(server->node)) *
                              server->config->heartbeat_ms * NS_PER_MS;
-    return is_undersized(server) || guard_is_alone_without(server, RAFT_NONE) ||
+    return is_undersized(server) || guard_leads_alone_unaware_of(server, RAFT_NONE) ||
            leaderless_ns > 3 * (uint64_t)server__election_ns(server);
 }
 
 static void end_survey(struct server *server)
 {
-    join_survey_free(&server->member_status->survey->round);
+    join_survey_free(&server->member_status->survey->queries);
 }
 
 static void survey_tick(struct server *server)
@@ -91,9 +93,9 @@ static void survey_tick(struct server *server)
     if (!wants_survey(server)) {
         return;
     }
-    survey->next_survey_at = loop_now(server->loop) + SURVEY_NS;
+    survey->next_survey_at = loop_now(server->loop) + SURVEY_INTERVAL_NS;
     enum err err = join_survey_start(server->options.env, server->loop, server->config,
-                                     on_survey_response, server, &survey->round, &why);
+                                     on_survey_response, server, &survey->queries, &why);
     if (err != ERR_OK && member_status__may_log(server, &survey->next_log_at)) {
         LOG_WARN(&server->log,
                  "cannot check whether the endpoints of --join belong to this member's cluster",

@@ -15,17 +15,18 @@ enum member_phase {
     PHASE_MARKED,    /* It has exited as rolled back, and checks whether the cluster was, too. */
     PHASE_ACTIVE,
     PHASE_REMOVED,
-    PHASE_ROLLED_BACK,
-    PHASE_DIVERGED,
-    PHASE_SUPERSEDED,
+    /* In the next three phases, the member exits. */
+    PHASE_ROLLED_BACK, /* Its disk has lost entries that it had acknowledged. */
+    PHASE_DIVERGED,    /* It has committed entries that the majority lacks. */
+    PHASE_SUPERSEDED,  /* The hosts of --join serve another cluster. */
     PHASE_COUNT,
 };
 
 /* member/standing stores the first three by these numbers. */
 enum data_verdict {
-    DATA_SOUND,
+    DATA_SOUND,      /* No difference from other members is known. */
     DATA_DISSENTING, /* The history differs from the leader's, and no majority has decided. */
-    DATA_OUTVOTED,
+    DATA_OUTVOTED,   /* A majority of the voters has other data. */
     DATA_UNVERIFIED, /* The stored verdict is lost. */
     DATA_COUNT,
 };
@@ -33,15 +34,15 @@ enum data_verdict {
 enum service_level {
     SERVICE_NORMAL,
     SERVICE_DELAYED, /* It may be failing, or the cluster is electing a leader. */
-    SERVICE_CUT_OFF,
-    SERVICE_STALLED,
-    SERVICE_BEHIND,
+    SERVICE_CUT_OFF, /* It has no contact with a leader or a quorum. */
+    SERVICE_STALLED, /* Its WAL disk holds it back. */
+    SERVICE_BEHIND,  /* It lags behind the cluster for another reason. */
     SERVICE_COUNT,
 };
 
 enum evidence {
     EVIDENCE_REPLAYED,
-    EVIDENCE_MARK,             /* It has replayed, and member/rolled-back holds. */
+    EVIDENCE_MARK,             /* It has replayed, and has the file member/rolled-back. */
     EVIDENCE_CLUSTER_REVERTED, /* A majority follows a leader that lacks the lost entry too. */
     EVIDENCE_REMOVAL,
     EVIDENCE_LOST_ENTRIES,  /* The disk is older than what this member has done. */
@@ -72,7 +73,7 @@ enum permission {
     MAY_PUBLISH = 1 << 4, /* It publishes its name and client URLs to the cluster. */
     /* It exposes data to clients and in snapshots. Without this, it is fenced. */
     MAY_SHOW_DATA = 1 << 5,
-    MAY_RESYNC = 1 << 6,
+    MAY_RESYNC = 1 << 6,  /* It replaces its database with the leader's. */
     MAY_PROPOSE = 1 << 7, /* Without this, new writes wait here, where they can still be refused. */
     MAY_SERVE = 1 << 8,   /* Without this, it sends clients to other members. */
 };

@@ -88,7 +88,7 @@ static void run_hash(struct server *server, struct server_request *request)
     } else {
         const Etcdserverpb__HashKVRequest *message = request->message;
         if (answer_compact_hash(server, request, message->revision) ||
-            compact_hashes_is_coming(server, message->revision)) {
+            compact_hashes_is_pending(server, message->revision)) {
             return; /* answered, or left in its list until the hash is there */
         }
         enum err err = mvcc_hash_begin(server->machine->mvcc, message->revision, &hash);
@@ -218,7 +218,7 @@ static void run_lease(struct server *server, struct server_request *request)
 
 static void run_defragment(struct server *server, struct server_request *request)
 {
-    if (server__is_installing(server) || resync_is_placing(server)) {
+    if (server__is_installing(server) || resync_is_installing(server)) {
         return; /* it stays in its list: the new file of the old state would replace the new one's */
     }
     const struct mvcc *store = server->machine->mvcc;

@@ -100,7 +100,7 @@ static enum status build_and_check_change(struct server *server, struct server_r
         change->type = RAFTPB_REMOVE_NODE;
         change->node_id = removal->id;
         enum status status =
-            request->is_automatic ? roster_judge_removal(server, request, removal->id) : STATUS_OK;
+            request->is_automatic ? roster_check_removal(server, request, removal->id) : STATUS_OK;
         if (status != STATUS_OK) {
             return status;
         }

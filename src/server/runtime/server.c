@@ -200,8 +200,8 @@ struct node_hooks server__node_hooks(struct server *server)
         .rank = rank_successor,
         .may_forward = server__may_forward,
         .send = server__send,
-        .save_snapshot = server__save_snapshot,
-        .install_snapshot = server__install_snapshot,
+        .save_snapshot = server__schedule_snapshot_save,
+        .install_snapshot = server__schedule_snapshot_install,
     };
 }
 

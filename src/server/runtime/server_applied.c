@@ -74,7 +74,7 @@ static void respond(struct server *server, struct server_request *request,
     if (request->kind == REQUEST_MEMBER_REMOVE && done->status == STATUS_OK &&
         request->changed_member == server->machine->member_id &&
         member_status_state(server).phase == PHASE_REMOVED) {
-        return; /* confirm_own_removal() in leaving.c responds. */
+        return; /* finish_removal_requests() in leaving.c responds. */
     }
     if (request->kind != REQUEST_DOWNGRADE_SET) { /* whose reply was set when it was proposed */
         request->reply = done->reply;

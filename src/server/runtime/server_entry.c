@@ -94,7 +94,7 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
     }
     server__note_entry(server, entry);
     if (!server->has_published) {
-        server__note_unpublished(server, entry);
+        server__check_publish_entry(server, entry);
     }
     server__charge(server, request);
     if (request != NULL) {

@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #define RECENT_NS (900 * NS_PER_SEC)
-/* The gauge stays at this number if there were more. */
+/* The gauge of recent leader changes stops at this number. */
 #define RECENT_CHANGES_MAX 64
 /* A tick that is later than this counts as a pause of the event loop. */
 #define PAUSE_NS (100 * NS_PER_MS)
@@ -29,7 +29,7 @@ struct health_metrics {
     struct metric *recent_changes;
     raft_term term;                         /* the term of the last known leader */
     mono_ns changed_at[RECENT_CHANGES_MAX]; /* a ring buffer */
-    size_t changes;
+    size_t changes; /* all leader changes so far; modulo the size, the next slot */
 };
 
 static void add_setting(const struct server *server, const char *name, struct slice value)
@@ -45,15 +45,15 @@ static void add_setting(const struct server *server, const char *name, struct sl
     buf_fini(&labels);
 }
 
-static void add_number(const struct server *server, const char *name, uint64_t value,
-                       const char *unit)
+static void add_number_setting(const struct server *server, const char *name, uint64_t value,
+                               const char *unit)
 {
     char text[32];
     snprintf(text, sizeof(text), "%" PRIu64 "%s", value, value == 0 ? "" : unit);
     add_setting(server, name, slice_str(text));
 }
 
-static void add_switch(const struct server *server, const char *name, bool value)
+static void add_bool_setting(const struct server *server, const char *name, bool value)
 {
     add_setting(server, name, slice_str(value ? "true" : "false"));
 }
@@ -67,30 +67,31 @@ static void add_settings(const struct server *server)
     uint64_t retention = (uint64_t)config->compaction_retention;
     struct slice token_type;
     slice_split(slice_str(config->auth_token), ',', &token_type);
-    add_number(server, "heartbeat-interval", config->heartbeat_ms, "");
-    add_number(server, "election-timeout", config->election_ms, "");
-    add_switch(server, "pre-vote", config->pre_vote);
-    add_switch(server, "strict-reconfig-check", config->strict_reconfig_check);
-    add_switch(server, "force-new-cluster", config->force_new_cluster);
-    add_switch(server, "unsafe-no-fsync", config->unsafe_no_fsync);
-    add_number(server, "max-request-bytes", config->max_request_bytes, "");
-    add_number(server, "max-txn-ops", config->max_txn_ops, "");
-    add_number(server, "max-concurrent-streams", config->max_concurrent_streams, "");
-    add_number(server, "max-memory-bytes", config->max_memory_bytes, "");
-    add_number(server, "max-learners", (uint64_t)config->max_learners, "");
-    add_number(server, "auto-compaction-retention",
-               is_periodic ? (retention + NS_PER_SEC - 1) / NS_PER_SEC : retention,
-               is_periodic ? "s" : "");
+    add_number_setting(server, "heartbeat-interval", config->heartbeat_ms, "");
+    add_number_setting(server, "election-timeout", config->election_ms, "");
+    add_bool_setting(server, "pre-vote", config->pre_vote);
+    add_bool_setting(server, "strict-reconfig-check", config->strict_reconfig_check);
+    add_bool_setting(server, "force-new-cluster", config->force_new_cluster);
+    add_bool_setting(server, "unsafe-no-fsync", config->unsafe_no_fsync);
+    add_number_setting(server, "max-request-bytes", config->max_request_bytes, "");
+    add_number_setting(server, "max-txn-ops", config->max_txn_ops, "");
+    add_number_setting(server, "max-concurrent-streams", config->max_concurrent_streams, "");
+    add_number_setting(server, "max-memory-bytes", config->max_memory_bytes, "");
+    add_number_setting(server, "max-learners", (uint64_t)config->max_learners, "");
+    add_number_setting(server, "auto-compaction-retention",
+                       is_periodic ? (retention + NS_PER_SEC - 1) / NS_PER_SEC : retention,
+                       is_periodic ? "s" : "");
     add_setting(server, "auth-token", token_type);
-    add_number(server, "auth-token-ttl", config->auth_token_ttl_s, "");
-    add_switch(server, "client-cert-auth", config->client_tls.client_cert_auth);
-    add_switch(server, "client-cert-optional", config->client_tls.client_cert_optional);
-    add_switch(server, "peer-client-cert-auth", config->peer_tls.client_cert_auth);
-    add_switch(server, "enable-v2", config->enable_v2);
+    add_number_setting(server, "auth-token-ttl", config->auth_token_ttl_s, "");
+    add_bool_setting(server, "client-cert-auth", config->client_tls.client_cert_auth);
+    add_bool_setting(server, "client-cert-optional", config->client_tls.client_cert_optional);
+    add_bool_setting(server, "peer-client-cert-auth", config->peer_tls.client_cert_auth);
+    add_bool_setting(server, "enable-v2", config->enable_v2);
     add_setting(server, "on-inconsistency", slice_str(config->on_inconsistency));
-    add_number(server, "cluster-size", config->cluster_size, "");
-    add_number(server, "dead-member-timeout",
-               ((uint64_t)config->dead_member_timeout_ns + NS_PER_SEC - 1) / NS_PER_SEC, "s");
+    add_number_setting(server, "cluster-size", config->cluster_size, "");
+    add_number_setting(server, "dead-member-timeout",
+                       ((uint64_t)config->dead_member_timeout_ns + NS_PER_SEC - 1) / NS_PER_SEC,
+                       "s");
 }
 
 static void add_cert_auth(const struct server *server, enum config_port port, const char *labels)
@@ -111,7 +112,8 @@ static void health_metrics_collect(void *ctx)
     }
     metric_set(m->recent_changes, (double)recent);
     metric_set(m->space_low, server_space_is_low(server) || space_lacks_for_snapshot(server));
-    /* The WAL gives up its reserve for the data directory, even on another disk. */
+    /* Blame the data directory first: when that is full, the WAL gives up its reserve and reports low space too,
+     * even on another disk. */
     const struct space *space = server->tasks->space;
     bool is_data_full = server_space_is_low(server) &&
                         (space->backend != BACKEND_SPACE_OK || space->is_snapshot_short);
@@ -127,7 +129,8 @@ static void health_metrics_collect(void *ctx)
     }
 }
 
-/* A late tick also shows a pause between two iterations, such as that of a frozen virtual machine. */
+/* Records pauses, leaderless periods and full disks as recent events. A pause is measured as a late tick, which also
+ * shows one between two loop iterations, such as that of a frozen virtual machine. */
 static void health_metrics_tick(struct server *server)
 {
     struct health_metrics *m = server->tasks->health_metrics;

@@ -1,7 +1,9 @@
-/* Computes the facts of server/verdict.h, and makes health checks wait for evidence.
+/* Computes this member's health (`struct verdict` in server/verdict.h): whether it makes progress, serves clients and
+ * stores entries. Also makes the requests of health checks wait until the log is seen to advance.
  *
  * Upstream's reads wait for the member's disk, and its alarm list is a write, so those requests serve as health checks.
- * Our reads need no disk. The read of a probe and an empty alarm list therefore wait here for the same evidence.
+ * Reads of etcd.c need no disk, so two kinds wait here instead: the read of an HTTP health probe until the writes in
+ * progress advance, and an empty alarm list (`etcdctl endpoint health`) until a new entry is committed and durable.
  *
  * A wait is a fault only if nothing completes during it, so disks that are merely slow fail no check. */
 #include "server/verdict.h"
@@ -9,7 +11,7 @@
 #include "server/background/space/space.h"
 #include "server/background/tasks.h"
 
-/* At this rate of 4 MB/s, the largest commit takes less than 10 s. */
+/* A database commit is not stalled while it could be progressing at 4 MB/s. The largest then takes less than 10 s. */
 #define COMMIT_NS_PER_BYTE 250
 
 /* Tracks an index that should catch up with another, to detect when it is stuck. */
@@ -20,11 +22,11 @@ struct progress_tracker {
 };
 
 struct vitals {
-    struct progress_tracker stored;
-    struct progress_tracker committed;
-    struct progress_tracker applied;
-    struct progress_tracker contact; /* contact with the leader; `index` is unused */
-    raft_index proposed_after;       /* the commit index when the last test entry was proposed */
+    struct progress_tracker stored;    /* the durable index, against the end of the log */
+    struct progress_tracker committed; /* the commit index, against the end of the log */
+    struct progress_tracker applied;   /* the applied index, against the commit index */
+    struct progress_tracker contact;   /* contact with the leader; `index` is unused */
+    raft_index proposed_after;         /* the commit index when the last test entry was proposed */
     mono_ns proposed_at;
     /* The state that health watches depend on, as of the last tick. */
     bool was_healthy;
@@ -37,7 +39,7 @@ struct vitals {
 
 /* Returns how long a stall must last to be a fault. The default of 7 s leaves the leader time for a poll (links.c)
  * within 10 s of the stall's start. */
-static uint64_t fault_ns(const struct server *server)
+static uint64_t stall_limit_ns(const struct server *server)
 {
     return (uint64_t)config_request_timeout_ns(server->config);
 }
@@ -50,7 +52,7 @@ static void track_progress(struct progress_tracker *tracker, raft_index index, b
     }
 }
 
-static void observe(struct server *server)
+static void update_trackers(struct server *server)
 {
     struct vitals *vitals = server->tasks->vitals;
     mono_ns now = loop_now(server->loop);
@@ -66,10 +68,10 @@ static void observe(struct server *server)
 
 static bool is_stuck(const struct server *server, const struct progress_tracker *tracker)
 {
-    return tracker->is_behind && loop_now(server->loop) - tracker->since >= fault_ns(server);
+    return tracker->is_behind && loop_now(server->loop) - tracker->since >= stall_limit_ns(server);
 }
 
-/* ---- the facts ------------------------------------------------------------------------------- */
+/* ---- the verdict ----------------------------------------------------------------------------- */
 
 static const char *progress_fault(const struct server *server)
 {
@@ -107,7 +109,8 @@ static bool is_commit_stalled(const struct server *server)
     uint64_t bytes = 0;
     mono_ns began = backend_commit_began(server->machine->backend, &bytes);
     mono_ns now = loop_now(server->loop);
-    return began != 0 && now > began + fault_ns(server) && now > began + bytes * COMMIT_NS_PER_BYTE;
+    return began != 0 && now > began + stall_limit_ns(server) &&
+           now > began + bytes * COMMIT_NS_PER_BYTE;
 }
 
 static const char *storage_fault(const struct server *server)
@@ -117,7 +120,7 @@ static const char *storage_fault(const struct server *server)
                    ? "this member is behind the cluster for lack of disk space"
                    : "this member's disk is full";
     }
-    if (server_log_hangs_ns(server) >= fault_ns(server)) {
+    if (server_log_hangs_ns(server) >= stall_limit_ns(server)) {
         return "this member's WAL disk is stalled";
     }
     return is_commit_stalled(server) ? "this member's database disk is stalled" : NULL;
@@ -160,7 +163,8 @@ static void propose_test_entry(struct server *server)
     server__kick(server);
 }
 
-/* Returns true once an entry after the request's read index is committed, and durable on this member. */
+/* Returns true once an entry after the request's read index is committed, and durable on this member. Proposes a
+ * test entry if the log is idle. */
 static bool await_new_entry(struct server *server, const struct server_request *request)
 {
     const struct vitals *vitals = server->tasks->vitals;
@@ -183,21 +187,23 @@ static bool has_advanced_since(const struct vitals *vitals, mono_ns then)
 
 bool verdict_admits_read(struct server *server, struct server_request *request)
 {
-    /* Alarms and the fence fail `endpoint health` anyway, and their repair begins with this list. */
+    /* The list does not wait if there are alarms or the member is fenced: `endpoint health` fails then anyway, and
+     * the operator needs the list for the repair. */
     bool is_empty_list = request->kind == REQUEST_ALARM_LIST && server_alarm_count(server) == 0 &&
                          !server_is_fenced(server);
     if (!request->is_probe && !is_empty_list) {
         return true;
     }
-    observe(server);
+    update_trackers(server);
     const char *fault = server_fault(server);
     if (fault == NULL &&
         (is_empty_list ? await_new_entry(server, request)
                        : has_advanced_since(server->tasks->vitals, request->started))) {
         return true;
     }
-    /* A fault may be about to end, as after a start, or to become an alarm. */
-    uint64_t limit_ns = fault != NULL ? server__election_ns(server) : fault_ns(server);
+    /* Wait for an election timeout even with a fault, which may be about to end, as after a start, or to become an
+     * alarm. */
+    uint64_t limit_ns = fault != NULL ? server__election_ns(server) : stall_limit_ns(server);
     if (loop_now(server->loop) - request->began_at >= limit_ns) {
         request->text = fault;
         server__finish(server, request, fault != NULL ? STATUS_UNHEALTHY : STATUS_TIMEOUT);
@@ -207,10 +213,11 @@ bool verdict_admits_read(struct server *server, struct server_request *request)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
+/* Notifies the health watches when their result may have changed. */
 static void verdict_tick(struct server *server)
 {
     struct vitals *vitals = server->tasks->vitals;
-    observe(server);
+    update_trackers(server);
     bool is_healthy = server_fault(server) == NULL;
     if (is_healthy != vitals->was_healthy || server_is_learner(server) != vitals->was_learner ||
         server_alarm_count(server) != vitals->alarm_count) {

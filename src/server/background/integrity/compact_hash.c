@@ -9,11 +9,11 @@
 
 #include "server/background/integrity/integrity.h"
 
-#define KEPT 10 /* Source: etcd's hashStorageMaxSize. */
+#define STORED_HASHES_MAX 10 /* Source: etcd's hashStorageMaxSize. */
 
 struct compact_hashes {
     struct server *server;
-    struct mvcc_hash_result kept[KEPT]; /* oldest first */
+    struct mvcc_hash_result kept[STORED_HASHES_MAX]; /* oldest first */
     size_t count;
     struct mvcc_hash *hash; /* in progress, or NULL */
     int64_t revision;       /* of the hash in progress; 0 if the store was replaced meanwhile */
@@ -25,10 +25,10 @@ static void hash_run(struct job *job)
     mvcc_hash_run(CONTAINER_OF(job, struct compact_hashes, job)->hash);
 }
 
-static void keep(struct compact_hashes *hashes, const struct mvcc_hash_result *result)
+static void store_hash(struct compact_hashes *hashes, const struct mvcc_hash_result *result)
 {
-    if (hashes->count == KEPT) {
-        memmove(hashes->kept, hashes->kept + 1, (KEPT - 1) * sizeof(hashes->kept[0]));
+    if (hashes->count == STORED_HASHES_MAX) {
+        memmove(hashes->kept, hashes->kept + 1, (STORED_HASHES_MAX - 1) * sizeof(hashes->kept[0]));
         hashes->count--;
     }
     hashes->kept[hashes->count++] = *result;
@@ -46,7 +46,7 @@ static void hash_done(struct job *job)
     ASSERT(server->working > 0);
     server->working--;
     if (hashes->revision != 0) {
-        keep(hashes, &result);
+        store_hash(hashes, &result);
     }
     server__kick(server); /* Requests may be waiting for this hash. */
 }
@@ -79,7 +79,7 @@ bool compact_hashes_begin(struct compact_hashes *hashes)
     return false;
 }
 
-bool compact_hashes_is_coming(const struct server *server, int64_t revision)
+bool compact_hashes_is_pending(const struct server *server, int64_t revision)
 {
     const struct compact_hashes *hashes = server->tasks->compact_hashes;
     const struct mvcc *store = server->machine->mvcc;

@@ -14,7 +14,10 @@
  *              differs.
  *
  * An inconsistent member gets a CORRUPT alarm, which makes the cluster refuse writes. A single-member cluster only
- * checks that its own two hashes agree, and verifies page checksums every --corrupt-check-time (boot_storage.c). */
+ * checks that its own two hashes agree, and verifies page checksums every --corrupt-check-time (boot_storage.c).
+ *
+ * One check runs at a time, and `step` names it. It gets this member's hash (on_own_hash(), or the stored one of a
+ * compaction), then the others' (on_peer_hashes()), and compares them in the check_*() function of its name. */
 #include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
@@ -26,17 +29,17 @@
 enum check {
     CHECK_NONE,
     CHECK_INITIAL,
-    CHECK_FIRST,
-    CHECK_SECOND,
+    CHECK_PERIODIC_FIRST,  /* periodic: the leader's first hash, and the others' hashes */
+    CHECK_PERIODIC_SECOND, /* periodic: the leader's second hash */
     CHECK_COMPACTED,
     CHECK_ALARMED,
     CHECK_REPLICA,
 };
 /* The interval between comparisons during a CORRUPT alarm, and the delay before the first. Compatibility: monitoring
  * and upstream's tests expect the alarm to outlast the check that raised it. */
-#define ALARMED_NS (10 * NS_PER_SEC)
-/* Replaces ALARMED_NS once this member has installed another member's database. */
-#define HEALED_NS NS_PER_SEC
+#define ALARMED_INTERVAL_NS (10 * NS_PER_SEC)
+/* Replaces ALARMED_INTERVAL_NS once this member has installed another member's database. */
+#define REPAIRED_INTERVAL_NS NS_PER_SEC
 
 struct checker {
     bool is_initial_due; /* The initial check waits for the current membership. */
@@ -48,15 +51,15 @@ struct checker {
     struct server_request request;
     Etcdserverpb__HashKVResponse own; /* this member's hash; its header is not valid */
     struct peer_hashes *peers;
-    bool holds_clients;    /* until the initial check is over */
-    size_t age;            /* which compaction's hash is being compared; 0 is the newest */
-    int64_t checked;       /* the newest revision whose hashes were the same everywhere */
-    bool is_healed;        /* The database was replaced, so a CORRUPT alarm may be outdated. */
-    bool matches_majority; /* This member has matched the majority during the current alarm. */
-    mono_ns compared_at;   /* the last comparison during an alarm; otherwise the last tick */
+    bool holds_clients;        /* until the initial check is over */
+    size_t age;                /* which compaction's hash is being compared; 0 is the newest */
+    int64_t verified_revision; /* the newest compaction whose hashes were the same everywhere */
+    bool was_repaired;         /* The database was replaced, so a CORRUPT alarm may be outdated. */
+    bool matches_majority;     /* This member has matched the majority during the current alarm. */
+    mono_ns compared_at;       /* the last comparison during an alarm; otherwise the last tick */
 };
 
-static void on_hash(struct server_request *request);
+static void on_own_hash(struct server_request *request);
 
 static void request_own_hash(struct checker *checker, enum check step, int64_t revision)
 {
@@ -68,10 +71,10 @@ static void request_own_hash(struct checker *checker, enum check step, int64_t r
     checker->step = step;
     checker->request = (struct server_request){
         .kind = REQUEST_HASH_KV,
-        .is_serializable = step != CHECK_SECOND,
+        .is_serializable = step != CHECK_PERIODIC_SECOND,
         .message = message,
         .arena = &checker->arena,
-        .done = on_hash,
+        .done = on_own_hash,
     };
     server_submit_own(server, &checker->request);
 }
@@ -188,7 +191,8 @@ static void check_periodic(struct checker *checker, const Etcdserverpb__HashKVRe
 /* The delay before a check is retried because another one is in progress. */
 #define BUSY_NS (100 * NS_PER_MS)
 
-static size_t count_of(const struct checker *checker, uint32_t hash)
+/* Returns the number of members, including this one, that have `hash`. */
+static size_t count_members_with(const struct checker *checker, uint32_t hash)
 {
     size_t count = checker->own.hash == hash;
     for (size_t i = 0; i < checker->peers->count; i++) {
@@ -199,12 +203,12 @@ static size_t count_of(const struct checker *checker, uint32_t hash)
 }
 
 /* Raises an alarm for each member whose hash differs from the majority's, or for member 0 if there is no majority. */
-static void raise_minority(struct checker *checker, size_t quorum)
+static void raise_alarms_for_minority(struct checker *checker, size_t quorum)
 {
     struct server *server = checker->server;
-    bool has_majority = count_of(checker, checker->own.hash) >= quorum;
+    bool has_majority = count_members_with(checker, checker->own.hash) >= quorum;
     for (size_t i = 0; i < checker->peers->count; i++) {
-        has_majority |= count_of(checker, checker->peers->of[i].hash) >= quorum;
+        has_majority |= count_members_with(checker, checker->peers->of[i].hash) >= quorum;
     }
     LOG_ERROR(&server->log,
               has_majority ? "Detected compaction hash mismatch"
@@ -218,18 +222,19 @@ static void raise_minority(struct checker *checker, size_t quorum)
         raise_corrupt(server, 0);
         return;
     }
-    if (count_of(checker, checker->own.hash) < quorum) {
+    if (count_members_with(checker, checker->own.hash) < quorum) {
         raise_corrupt(server, server->machine->member_id);
     }
     for (size_t i = 0; i < checker->peers->count; i++) {
         const struct peer_hash *peer = &checker->peers->of[i];
-        if (peer->has_hash && count_of(checker, peer->hash) < quorum) {
+        if (peer->has_hash && count_members_with(checker, peer->hash) < quorum) {
             raise_corrupt(server, peer->member);
         }
     }
 }
 
-/* Returns false if a member has supplied no comparable hash, so that an older one must be compared. */
+/* Compares the hashes of one compaction, and raises alarms if they differ. Returns false if they agree but a member
+ * has supplied no comparable hash, so that an older compaction must be compared. */
 static bool check_compacted(struct checker *checker)
 {
     struct server *server = checker->server;
@@ -240,12 +245,12 @@ static bool check_compacted(struct checker *checker)
         peer->has_hash &= peer->compact_revision == checker->own.compact_revision;
         checked += peer->has_hash;
     }
-    if (count_of(checker, checker->own.hash) < checked + 1) {
-        raise_minority(checker, quorum_size(peers->count + 1));
+    if (count_members_with(checker, checker->own.hash) < checked + 1) {
+        raise_alarms_for_minority(checker, quorum_size(peers->count + 1));
         return true;
     }
     if (checked == peers->count) {
-        checker->checked = checker->own.hash_revision;
+        checker->verified_revision = checker->own.hash_revision;
         LOG_INFO(&server->log, "successfully checked hash on whole cluster",
                  log_u64("number-of-peers-checked", checked),
                  log_i64("revision", checker->own.hash_revision),
@@ -277,7 +282,7 @@ static void disarm(struct checker *checker, member_id id)
 }
 
 /* Disarms the alarms of all members with this member's hash: a corrupt leader may have blamed a consistent member. */
-static void disarm_equals(struct checker *checker)
+static void disarm_matching_members(struct checker *checker)
 {
     const struct server *server = checker->server;
     const struct alarms *alarms = server->machine->alarms;
@@ -320,8 +325,9 @@ static bool differs_from_a_peer(const struct checker *checker)
     return false;
 }
 
-/* Compares the newest hashes. Writes are refused during the alarm, so consistent members soon reach the same
- * revision. */
+/* Compares the newest hashes during an alarm; writes are refused then, so consistent members soon reach the same
+ * revision. A repaired member that matches the majority disarms the alarm, and one that differs requests a state
+ * check. */
 static void check_alarmed(struct checker *checker)
 {
     struct peer_hashes *peers = checker->peers;
@@ -332,11 +338,12 @@ static void check_alarmed(struct checker *checker)
     }
     if (is_hash_of_majority(checker, checker->own.hash)) {
         checker->matches_majority = true;
-        if (checker->is_healed && !releases_is_on_trial(checker->server)) {
-            disarm_equals(checker);
+        /* A learner among upstream members may not propose that. */
+        if (checker->was_repaired && !releases_is_trial_learner(checker->server)) {
+            disarm_matching_members(checker);
         }
     } else if (differs_from_a_peer(checker) && comparison_error(checker->server) == NULL) {
-        checker->is_healed = false;
+        checker->was_repaired = false;
         comparison_request_check(checker->server);
     }
 }
@@ -359,13 +366,15 @@ static void check_replica(struct checker *checker)
     }
 }
 
-void checker_healed(struct checker *checker)
+void checker_on_install(struct checker *checker)
 {
     if (checker != NULL) {
-        checker->is_healed = true;
+        checker->was_repaired = true;
     }
 }
 
+/* Starts the check during a CORRUPT alarm. It is repeated until this member matches the majority, and after a repair
+ * until the alarm is gone. */
 static void tick(struct server *server)
 {
     struct checker *checker = server->tasks->checker;
@@ -378,9 +387,9 @@ static void tick(struct server *server)
         checker->matches_majority = false;
         return;
     }
-    mono_ns pause = checker->is_healed ? HEALED_NS : ALARMED_NS;
-    if (now - checker->compared_at >= pause && (checker->is_healed || !checker->matches_majority) &&
-        !server_is_fenced(server)) {
+    mono_ns pause = checker->was_repaired ? REPAIRED_INTERVAL_NS : ALARMED_INTERVAL_NS;
+    if (now - checker->compared_at >= pause &&
+        (checker->was_repaired || !checker->matches_majority) && !server_is_fenced(server)) {
         checker->compared_at = now;
         request_own_hash(checker, CHECK_ALARMED, 0);
     }
@@ -388,15 +397,16 @@ static void tick(struct server *server)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-static void compare_compacted(struct checker *checker);
+static void request_compaction_hashes(struct checker *checker);
 
-static void on_peers(void *ctx)
+/* Continues the current check when all other members have responded or failed. */
+static void on_peer_hashes(void *ctx)
 {
     struct checker *checker = ctx;
     enum check step = checker->step;
     checker->step = CHECK_NONE;
-    if (step == CHECK_FIRST) {
-        request_own_hash(checker, CHECK_SECOND, 0);
+    if (step == CHECK_PERIODIC_FIRST) {
+        request_own_hash(checker, CHECK_PERIODIC_SECOND, 0);
     } else if (step == CHECK_ALARMED) {
         check_alarmed(checker);
     } else if (step == CHECK_REPLICA) {
@@ -409,33 +419,36 @@ static void on_peers(void *ctx)
         log_compacted(checker, checker->age + 1);
     } else {
         checker->age++;
-        compare_compacted(checker);
+        request_compaction_hashes(checker);
     }
 }
 
-/* Compares the hash of the compaction at checker->age. A single-member cluster only counts its hashes. */
-static void compare_compacted(struct checker *checker)
+/* Fetches the others' hashes for the compaction at checker->age, or ends the check if no unverified one is left. A
+ * single-member cluster only counts its hashes. */
+static void request_compaction_hashes(struct checker *checker)
 {
     struct server *server = checker->server;
-    const struct mvcc_hash_result *kept =
+    const struct mvcc_hash_result *stored =
         compact_hashes_at(server->tasks->compact_hashes, checker->age);
-    while (kept != NULL && kept->hash_revision > checker->checked &&
+    while (stored != NULL && stored->hash_revision > checker->verified_revision &&
            machine_is_alone(server->machine)) {
-        kept = compact_hashes_at(server->tasks->compact_hashes, ++checker->age);
+        stored = compact_hashes_at(server->tasks->compact_hashes, ++checker->age);
     }
-    if (kept == NULL || kept->hash_revision <= checker->checked || !server->is_leader) {
+    if (stored == NULL || stored->hash_revision <= checker->verified_revision ||
+        !server->is_leader) {
         log_compacted(checker, checker->age);
         return;
     }
     ASSERT(checker->step == CHECK_NONE);
     checker->step = CHECK_COMPACTED;
-    checker->own.hash = kept->hash;
-    checker->own.hash_revision = kept->hash_revision;
-    checker->own.compact_revision = kept->compact_revision;
-    peer_hashes_request(checker->peers, kept->hash_revision, on_peers, checker);
+    checker->own.hash = stored->hash;
+    checker->own.hash_revision = stored->hash_revision;
+    checker->own.compact_revision = stored->compact_revision;
+    peer_hashes_request(checker->peers, stored->hash_revision, on_peer_hashes, checker);
 }
 
-static void on_hash(struct server_request *request)
+/* Handles this member's own hash: ends the periodic check after its second hash, and otherwise fetches the others'. */
+static void on_own_hash(struct server_request *request)
 {
     struct checker *checker = CONTAINER_OF(request, struct checker, request);
     struct server *server = checker->server;
@@ -450,7 +463,7 @@ static void on_hash(struct server_request *request)
                  log_error(status_row(request->status)->text));
         checker->step = CHECK_NONE;
         checker->holds_clients = false;
-    } else if (checker->step == CHECK_SECOND) {
+    } else if (checker->step == CHECK_PERIODIC_SECOND) {
         check_periodic(checker, decoded);
         checker->step = CHECK_NONE;
     } else {
@@ -458,27 +471,27 @@ static void on_hash(struct server_request *request)
         arena_reset(&checker->arena);
         /* 0 selects the newest revision. For the revision of a compaction, peers might return an older, stored hash. */
         int64_t revision = checker->step == CHECK_ALARMED ? 0 : checker->own.hash_revision;
-        peer_hashes_request(checker->peers, revision, on_peers, checker);
+        peer_hashes_request(checker->peers, revision, on_peer_hashes, checker);
         return;
     }
     arena_reset(&checker->arena);
 }
 
-static void on_periodic(struct timer *timer)
+static void on_periodic_timer(struct timer *timer)
 {
     struct checker *checker = CONTAINER_OF(timer, struct checker, periodic);
     struct server *server = checker->server;
     timer_start(server->loop, timer,
                 loop_now(server->loop) + (uint64_t)server->config->corrupt_check_time_ns);
     if (server->is_leader && checker->step == CHECK_NONE) {
-        request_own_hash(checker, CHECK_FIRST, 0);
+        request_own_hash(checker, CHECK_PERIODIC_FIRST, 0);
     } else if (server__runs_as_replica(server) && checker->step == CHECK_NONE &&
                !server_is_fenced(server)) {
         request_own_hash(checker, CHECK_REPLICA, 0);
     }
 }
 
-static void on_compacted(struct timer *timer)
+static void on_compacted_timer(struct timer *timer)
 {
     struct checker *checker = CONTAINER_OF(timer, struct checker, compacted);
     struct server *server = checker->server;
@@ -493,7 +506,7 @@ static void on_compacted(struct timer *timer)
                  log_hex("local-member-id", server->machine->member_id),
                  log_duration("timeout", config_request_timeout_ns(server->config)));
         checker->age = 0;
-        compare_compacted(checker);
+        request_compaction_hashes(checker);
     }
 }
 
@@ -505,8 +518,8 @@ static void start(struct server *server)
     checker->server = server;
     checker->peers = peer_hashes_new(server);
     background_arena_init(server, &checker->arena);
-    timer_init(&checker->periodic, on_periodic);
-    timer_init(&checker->compacted, on_compacted);
+    timer_init(&checker->periodic, on_periodic_timer);
+    timer_init(&checker->compacted, on_compacted_timer);
     if (config->gates[CONFIG_GATE_INITIAL_CORRUPT_CHECK] && server->is_restarted) {
         LOG_INFO(&server->log, "starting initial corruption check",
                  log_hex("local-member-id", server->machine->member_id),

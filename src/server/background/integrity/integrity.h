@@ -14,7 +14,7 @@ struct compact_hashes;
 /* Returns true while no further entry may be applied. */
 bool resync_pauses_apply(const struct server *server);
 /* Returns true while the leader's database is being installed. */
-bool resync_is_placing(const struct server *server);
+bool resync_is_installing(const struct server *server);
 /* Takes a MsgSnap that this member has requested. Returns false if the snapshot is for Raft. */
 bool resync_take_snapshot(struct server *server, const struct raft_message *message);
 
@@ -23,7 +23,7 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
 /* Returns true until the initial corruption check has finished. Clients are not served until then. */
 bool checker_holds_clients(const struct server *server);
 /* Call it when another member's database has replaced this one's, so a CORRUPT alarm may be outdated. Accepts NULL. */
-void checker_healed(struct checker *checker);
+void checker_on_install(struct checker *checker);
 
 /* One other member's hash, as fetched by peer_hash.c. */
 struct peer_hash {
@@ -75,7 +75,7 @@ void safety_copy_on_install(struct server *server);
  * Returns false while a hash is in progress; the removal must wait for it. */
 bool compact_hashes_begin(struct compact_hashes *hashes);
 /* Returns true if the hash for this revision is being computed, or is about to be. */
-bool compact_hashes_is_coming(const struct server *server, int64_t revision);
+bool compact_hashes_is_pending(const struct server *server, int64_t revision);
 /* Forgets all hashes. Call it when another member's database has replaced this one's. */
 void compact_hashes_forget(struct compact_hashes *hashes);
 /* Returns the hash from `age` compactions ago, where 0 is the newest, or NULL if it is not kept. The result is valid

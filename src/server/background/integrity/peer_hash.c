@@ -36,7 +36,7 @@ void peer_hashes_cancel(struct peer_hashes *hashes)
 
 /* Returns a signed field, since a compact revision may be -1. A missing field is 0, because upstream etcd omits
  * zeros. */
-static int64_t number(const struct json *json, const char *name)
+static int64_t int_field(const struct json *json, const char *name)
 {
     const struct json *value = json_get(json, name);
     return value != NULL && value->kind == JSON_INT ? value->integer : 0;
@@ -49,9 +49,9 @@ static bool parse_response(struct peer_hash *hash, struct slice body)
     arena_init(&arena);
     bool is_read = json_parse(&arena, body, &json, NULL) == ERR_OK && json->kind == JSON_OBJECT;
     if (is_read) {
-        hash->revision = number(json_get(json, "header"), "revision");
-        hash->compact_revision = number(json, "compact_revision");
-        hash->hash = (uint32_t)number(json, "hash");
+        hash->revision = int_field(json_get(json, "header"), "revision");
+        hash->compact_revision = int_field(json, "compact_revision");
+        hash->hash = (uint32_t)int_field(json, "hash");
     }
     arena_fini(&arena);
     return is_read;

@@ -1,11 +1,15 @@
-/* Replaces the database of a member whose data is inconsistent with the leader's, while its state permits that.
+/* --on-inconsistency=resync: replaces the database of a member that the majority has outvoted with the leader's. The
+ * member requests it in its heartbeat responses (comparison.c). The leader sends it as a MsgSnap, which
+ * bypasses the member's Raft, and server/background/snapshots/install.c installs it.
  *
- *   fenced -> waiting    the leader's data is that of a counted majority. Applying pauses,
- *                        because the database that arrives must not be older than this one
- *   waiting -> reading   the database has arrived; the old one gets a hard link (datadir/replaced_database.h)
- *   reading -> placing   this member's WAL has the entries of the new database
+ *   IDLE -> WAITING      The leader has the majority's data. Applying pauses, because the database that arrives must
+ *                        not be older than this one.
+ *   WAITING -> READING   The database has arrived. A job reads it, and keeps the old one (datadir/replaced_database.h).
+ *   READING -> READ      The job has finished.
+ *   READ -> INSTALLING   This member's WAL has all entries of the new database.
+ *   INSTALLING -> IDLE   The state machine has switched to the new database.
  *
- * Before placing begins, a leader change or a timeout returns the member to the first state. */
+ * In WAITING and READ, a leader change or a timeout ends the attempt, and it is retried later. */
 #include "server/background/tasks.h"
 
 #include "base/planted.h"
@@ -21,22 +25,22 @@
 /* The pause after a failed attempt doubles from the first value up to the second. */
 #define RETRY_MIN_NS NS_PER_SEC
 #define RETRY_MAX_NS (300 * NS_PER_SEC)
-/* The database is not sent to the same member again before it could have reported the first one. */
+/* The minimum interval between two transfers to one member, in which it can report that the first has arrived. */
 #define RESEND_NS (2 * NS_PER_SEC)
 
-enum resync_step { RESYNC_IDLE, RESYNC_WAITING, RESYNC_READING, RESYNC_READ, RESYNC_PLACING };
+enum resync_step { RESYNC_IDLE, RESYNC_WAITING, RESYNC_READING, RESYNC_READ, RESYNC_INSTALLING };
 
 struct resync {
     struct server *server;
-    member_id repaired; /* on a leader: the member that was last sent the database */
-    mono_ns repaired_at;
+    member_id last_sent_to; /* on a leader: the member that was last sent the database */
+    mono_ns last_sent_at;
 
     enum resync_step step;
     raft_term term; /* the term whose leader is to send its database */
     mono_ns began;
-    mono_ns retry_at;
-    uint64_t retry_ns;
-    uint64_t attempt_ns;
+    mono_ns retry_at;               /* the earliest time for the next attempt */
+    uint64_t retry_ns;              /* the pause after the next failure */
+    uint64_t attempt_ns;            /* the time limit of an attempt */
     struct raft_snapshot *snapshot; /* held from RESYNC_READING on */
     struct snapshot_install install;
     struct job job;
@@ -55,12 +59,12 @@ static void send_database(struct resync *resync, member_id id)
         .term = raft_current_term(node_raft(server->node)),
     };
     if (server_is_fenced(server) || server__is_delivering(server, id) ||
-        (resync->repaired == id && now - resync->repaired_at < RESEND_NS) ||
+        (resync->last_sent_to == id && now - resync->last_sent_at < RESEND_NS) ||
         replicas_withholds_message(server, &message)) {
         return;
     }
-    resync->repaired = id;
-    resync->repaired_at = now;
+    resync->last_sent_to = id;
+    resync->last_sent_at = now;
     LOG_WARN(&server->log, "sending the database to a member with inconsistent data",
              log_hex("remote-member-id", id));
     server__deliver(server, &message);
@@ -79,24 +83,25 @@ bool resync_pauses_apply(const struct server *server)
     return !member_status_may(server, MAY_RUN) || server->tasks->resync->step != RESYNC_IDLE;
 }
 
-bool resync_is_placing(const struct server *server)
+bool resync_is_installing(const struct server *server)
 {
-    return server->tasks->resync->step == RESYNC_PLACING;
+    return server->tasks->resync->step == RESYNC_INSTALLING;
 }
 
 static void end_attempt(struct resync *resync)
 {
     set_step(resync, RESYNC_IDLE);
-    snapshot_install_drop(&resync->install);
+    snapshot_install_fini(&resync->install);
     raft_snapshot_unref(&resync->snapshot);
     server__kick(resync->server);
 }
 
+/* Ends the attempt and schedules a retry. After a timeout, the next attempt gets twice the time. */
 static void fail_attempt(struct resync *resync, const char *reason)
 {
     struct server *server = resync->server;
     ASSERT(resync->step != RESYNC_READING);
-    ASSERT(resync->step != RESYNC_PLACING);
+    ASSERT(resync->step != RESYNC_INSTALLING);
     if (member_status_may(server, MAY_RESYNC)) {
         LOG_WARN(&server->log, "cannot resynchronize the database from the leader; will retry",
                  log_error(reason), log_duration("retry-in", (int64_t)resync->retry_ns));
@@ -109,11 +114,12 @@ static void fail_attempt(struct resync *resync, const char *reason)
         resync->attempt_ns < ATTEMPT_MAX_NS) {
         resync->attempt_ns *= 2;
     }
-    snapshot_install_abandon(&resync->install, server);
+    snapshot_install_unlink_kept(&resync->install, server);
     end_attempt(resync);
 }
 
-/* The directory is listed on the event loop, which has no clients to delay. */
+/* Requests the leader's database, if there is room to keep the old one. Checking that lists a directory on the event
+ * loop, which is acceptable because a fenced member serves no clients. */
 static void begin_attempt(struct server *server)
 {
     struct resync *resync = server->tasks->resync;
@@ -158,15 +164,18 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
     struct raft_snapshot *snapshot = message->snapshot;
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
+    /* Outside an attempt the snapshot is for Raft. Later in an attempt it is dropped. */
     if (resync->step != RESYNC_WAITING) {
         return resync->step != RESYNC_IDLE;
     }
     if (message->term != resync->term || snapshot->index > raft.last_index) {
         return false; /* Raft decides, because this member lacks the log, too. */
     }
+    /* The database is accepted only with the same members, and if it is not older than what is applied or being
+     * applied. An older one is dropped, and the wait continues. */
     if (!raft_id_set_eq(&own->voters, &snapshot->conf_state.voters) ||
         !raft_id_set_eq(&own->learners, &snapshot->conf_state.learners)) {
-        /* Raft learns of a membership change only when its entry is applied. */
+        /* Installing it would skip a membership change, of which Raft learns only by applying its entry. */
         fail_attempt(resync, "the leader's database has a different member list");
     } else if (snapshot->index >=
                    server->machine->applied + server->machine->entry.is_in_progress &&
@@ -181,18 +190,19 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
     return true;
 }
 
-/* The entries of the new database must be in this member's WAL, so that a restart finds both. */
-static bool may_place(const struct resync *resync)
+/* Returns true once this member's WAL has the entries of the new database, so that a restart finds both. */
+static bool may_install(const struct resync *resync)
 {
     const struct server *server = resync->server;
     return !server->machine->entry.is_in_progress &&
            raft_stored_index(node_raft(server->node)) >= resync->snapshot->index;
 }
 
-static void place(struct resync *resync)
+/* Performs one step of the installation, and ends the attempt after the last. */
+static void continue_install(struct resync *resync)
 {
     struct server *server = resync->server;
-    set_step(resync, RESYNC_PLACING);
+    set_step(resync, RESYNC_INSTALLING);
     enum err err = snapshot_install_step(&resync->install, server);
     if (err == ERR_AGAIN) {
         return;
@@ -205,14 +215,14 @@ static void place(struct resync *resync)
     end_attempt(resync);
     resync->retry_ns = RETRY_MIN_NS;
     resync->attempt_ns = ATTEMPT_MIN_NS;
-    /* The earlier log may be of another history, and must not be replayed. */
+    /* Take a Raft snapshot, because the earlier log may be of another history and must not be replayed. */
     snapshotter_force(server->tasks->snapshotter);
     LOG_INFO(&server->log, "resynchronized the database from the leader",
              log_u64("index", server->machine->applied));
 }
 
 /* Returns why the attempt has to end, or NULL. */
-static const char *obstacle_of(const struct resync *resync)
+static const char *abort_reason(const struct resync *resync)
 {
     const struct server *server = resync->server;
     const struct raft *raft = node_raft(server->node);
@@ -240,12 +250,12 @@ static void resync_turn(struct server *server)
     if (resync->step == RESYNC_IDLE || resync->step == RESYNC_READING) {
         return;
     }
-    const char *obstacle = resync->step == RESYNC_PLACING ? NULL : obstacle_of(resync);
-    if (obstacle != NULL) {
-        fail_attempt(resync, obstacle);
-    } else if (resync->step == RESYNC_PLACING ||
-               (resync->step == RESYNC_READ && may_place(resync))) {
-        place(resync);
+    const char *reason = resync->step == RESYNC_INSTALLING ? NULL : abort_reason(resync);
+    if (reason != NULL) {
+        fail_attempt(resync, reason);
+    } else if (resync->step == RESYNC_INSTALLING ||
+               (resync->step == RESYNC_READ && may_install(resync))) {
+        continue_install(resync);
     }
 }
 

@@ -7,14 +7,30 @@
  *   1. Only a compaction removes revisions. A member that is outvoted, in a dispute or not yet being compared applies
  *      none until its copy is durable. This rule holds across crashes.
  *   2. A fenced member applies no entry at all until then.
- *   3. A member whose data nothing vouches for, as after a restore or a migration, holds a read transaction from before
- *      the first new entry until it is judged. Its copy thus lacks the others' deletions, and an ordinary migration
+ *   3. A member with unverified data, as after a restore or a migration, pins a read transaction from before
+ *      the first new entry until it is compared. Its copy thus lacks the others' deletions, and an ordinary migration
  *      copies nothing. A crash loses that transaction; the copy then has the deleted keys in its history.
- *   4. If a copy that entries wait for cannot be written, the member exits. Before it is compared, that would stop an
- *      ordinary migration on a small disk. It then continues with only the transaction, and retries if the data differs.
+ *   4. If a copy that entries wait for cannot be written, the member exits. A member that is not compared yet continues
+ *      instead, with only the transaction, so that an ordinary migration works on a small disk. It retries the copy if
+ *      its data turns out to differ.
  *
  * A copy that precedes the verdict is deleted if the data turns out to be the cluster's. Every other copy becomes a
- * replaced database (datadir/replaced_database.h), which only an operator deletes. */
+ * replaced database (datadir/replaced_database.h), which only an operator deletes.
+ *
+ * The state before the others' entries is preserved in up to three stages:
+ *
+ *   pinned        an open read transaction, `pinned_tx`
+ *   unconfirmed   COPY_WRITE has written that transaction to member/snap/db.unconfirmed
+ *   kept          COPY_KEEP has renamed that file; or else COPY_DELETE has removed it
+ *
+ * What happens depends on `enum comparison_status` (member_status.h):
+ *
+ *   status         transaction is pinned       file is written             entries that wait for the file
+ *   NOT_NEEDED     no                          no                          none
+ *   NOT_STARTED    before the first new entry  before a compaction         compactions
+ *   RUNNING        before the first new entry  no                          none
+ *   NO_MAJORITY    at once                     at once                     compactions
+ *   DATA_DIFFERS   at once                     at once; see is_copy_due()  compactions; all if the action is fence */
 #include "server/background/tasks.h"
 
 #include "datadir/replaced_database.h"
@@ -29,16 +45,20 @@ enum copy_step { COPY_IDLE, COPY_WRITE, COPY_KEEP, COPY_DELETE };
 
 struct safety_copy {
     struct server *server;
-    raft_index began_at; /* the last entry at the start */
-    struct bolt_tx *held;
-    struct backend *held_backend;
-    bool has_held;    /* Rule 3 applies once per doubt. */
-    bool has_file;    /* The unconfirmed copy exists. */
-    bool must_keep;   /* That copy may not be deleted. */
-    bool has_failed;  /* No copy is tried until an entry waits for it. */
-    mono_ns retry_at; /* not 0: a compaction has passed, so only `held` has the data */
+    raft_index startup_last_index; /* the last index of the Raft log at startup */
+    struct bolt_tx *pinned_tx;     /* the state to copy, or NULL */
+    struct backend *pinned_backend;
+    /* A transaction has been pinned; rule 3 applies only once per comparison. */
+    bool has_pinned;
+    bool has_file;  /* db.unconfirmed exists. */
+    bool must_keep; /* That file must be kept, whatever the comparison finds. */
+    /* A write has failed; the next is tried only when an entry waits for it. */
+    bool has_failed;
+    /* Not 0: a write has failed and entries have continued (rule 4), so only `pinned_tx` has the data. The write is
+     * retried from this time on. */
+    mono_ns retry_at;
 
-    enum copy_step step;
+    enum copy_step step; /* the job in flight */
     struct job job;
     int64_t unix_time;
     char *kept_path;
@@ -53,7 +73,7 @@ static enum config_inconsistency action_of(const struct server *server)
 
 static bool lacks_copy(const struct safety_copy *copy)
 {
-    return !copy->has_file && !member_status_has_kept_data(copy->server);
+    return !copy->has_file && !member_status_has_safety_copy(copy->server);
 }
 
 static bool is_compaction(const struct raft_entry *entry)
@@ -64,61 +84,65 @@ static bool is_compaction(const struct raft_entry *entry)
 }
 
 /* Returns true if the entry is new to the database, and may come from a member with other data. */
-static bool may_be_foreign(const struct server *server, enum data_doubt doubt,
+static bool may_be_foreign(const struct server *server, enum comparison_status status,
                            const struct raft_entry *entry)
 {
     return entry->index > backend_consistent_index(server->machine->backend) &&
-           (doubt == DOUBT_DIFFERENT || !machine_is_alone(server->machine) ||
+           (status == COMPARISON_DATA_DIFFERS || !machine_is_alone(server->machine) ||
             member_status_began_forced(server));
 }
 
-/* Rules 1 and 2. While the hashes are computed, a compaction relies on rule 3: waiting would stall a whole cluster. */
-static bool waits_for_copy(const struct safety_copy *copy, enum data_doubt doubt,
+/* Returns true if the entry must wait until the file is written (rules 1 and 2). While the hashes are computed, a
+ * compaction relies on rule 3 instead, because waiting would stall a whole cluster. */
+static bool waits_for_copy(const struct safety_copy *copy, enum comparison_status status,
                            const struct raft_entry *entry)
 {
     enum config_inconsistency action = action_of(copy->server);
-    if (doubt == DOUBT_CHECKING || copy->retry_at != 0 ||
+    if (status == COMPARISON_RUNNING || copy->retry_at != 0 ||
         (copy->has_failed && action == CONFIG_INCONSISTENCY_REPORT)) {
         return false;
     }
-    return (doubt == DOUBT_DIFFERENT && action == CONFIG_INCONSISTENCY_FENCE) ||
+    return (status == COMPARISON_DATA_DIFFERS && action == CONFIG_INCONSISTENCY_FENCE) ||
            is_compaction(entry);
 }
 
-/* Returns true if a copy is due although no entry waits. A resynchronization keeps the database that it replaces, so a
- * copy adds only what is held. */
-static bool is_copy_due(const struct safety_copy *copy, enum data_doubt doubt)
+/* Returns true if the file must be written although no entry waits for it. With --on-inconsistency=resync the
+ * replaced database is kept anyway, so differing data is copied only if an earlier state is pinned. */
+static bool is_copy_due(const struct safety_copy *copy, enum comparison_status status)
 {
     bool resyncs = action_of(copy->server) == CONFIG_INCONSISTENCY_RESYNC;
     return !copy->has_failed && loop_now(copy->server->loop) >= copy->retry_at &&
-           (doubt == DOUBT_DIFFERENT ? !resyncs || copy->held != NULL : doubt == DOUBT_DISPUTED);
+           (status == COMPARISON_DATA_DIFFERS ? !resyncs || copy->pinned_tx != NULL
+                                              : status == COMPARISON_NO_MAJORITY);
 }
 
-/* Returns true if the entry must wait until the state before it is held. */
-static bool waits_for_hold(const struct safety_copy *copy, enum data_doubt doubt,
-                           const struct raft_entry *entry)
+/* Returns true if the entry must wait until the state before it is pinned. */
+static bool waits_for_pin(const struct safety_copy *copy, enum comparison_status status,
+                          const struct raft_entry *entry)
 {
-    return copy->held == NULL &&
-           (is_copy_due(copy, doubt) ||
-            (doubt != DOUBT_DIFFERENT && !copy->has_held && entry->index > copy->began_at));
+    return copy->pinned_tx == NULL &&
+           (is_copy_due(copy, status) || (status != COMPARISON_DATA_DIFFERS && !copy->has_pinned &&
+                                          entry->index > copy->startup_last_index));
 }
 
 bool safety_copy_delays(const struct server *server, const struct raft_entry *entry)
 {
     const struct safety_copy *copy = server->tasks->safety_copy;
-    enum data_doubt doubt = comparison_doubt(server);
-    return doubt != DOUBT_NONE && lacks_copy(copy) && may_be_foreign(server, doubt, entry) &&
-           (waits_for_copy(copy, doubt, entry) || waits_for_hold(copy, doubt, entry));
+    enum comparison_status status = comparison_get_status(server);
+    return status != COMPARISON_NOT_NEEDED && lacks_copy(copy) &&
+           may_be_foreign(server, status, entry) &&
+           (waits_for_copy(copy, status, entry) || waits_for_pin(copy, status, entry));
 }
 
-/* ---- the held state -------------------------------------------------------------------------- */
+/* ---- the pinned state ------------------------------------------------------------------------ */
 
-/* Returns false until the file has all applied entries. On a full disk it never will, and no copy fits either. */
-static bool try_hold(struct safety_copy *copy)
+/* Pins the current state, unless one is pinned. Returns false until the database file has all applied entries; on a
+ * full disk it never will, so the state is pinned without them. */
+static bool try_pin(struct safety_copy *copy)
 {
     struct server *server = copy->server;
     struct backend *backend = server->machine->backend;
-    if (copy->held != NULL) {
+    if (copy->pinned_tx != NULL) {
         return true;
     }
     if (server->machine->entry.is_in_progress || server__is_replacing(server) ||
@@ -127,19 +151,19 @@ static bool try_hold(struct safety_copy *copy)
          backend_space(backend) != BACKEND_SPACE_OUT)) {
         return false;
     }
-    copy->held_backend = backend;
-    copy->held = backend_snapshot_begin(backend);
-    copy->has_held = true;
+    copy->pinned_backend = backend;
+    copy->pinned_tx = backend_snapshot_begin(backend);
+    copy->has_pinned = true;
     server__kick(server);
     return true;
 }
 
-static void release(struct safety_copy *copy)
+static void unpin(struct safety_copy *copy)
 {
     ASSERT(copy->step != COPY_WRITE);
     copy->retry_at = 0;
-    if (copy->held != NULL) {
-        backend_snapshot_end(copy->held_backend, &copy->held);
+    if (copy->pinned_tx != NULL) {
+        backend_snapshot_end(copy->pinned_backend, &copy->pinned_tx);
     }
 }
 
@@ -151,7 +175,7 @@ static void safety_copy_run(struct job *job)
     struct disk *disk = copy->server->options.env->disk;
     const struct config *config = copy->server->config;
     if (copy->step == COPY_WRITE) {
-        copy->err = unconfirmed_database_write(disk, config, copy->held, &copy->why);
+        copy->err = unconfirmed_database_write(disk, config, copy->pinned_tx, &copy->why);
     } else if (copy->step == COPY_KEEP) {
         copy->err =
             unconfirmed_database_keep(disk, config, copy->unix_time, &copy->kept_path, &copy->why);
@@ -160,6 +184,7 @@ static void safety_copy_run(struct job *job)
     }
 }
 
+/* Returns the next entry to apply if this module delays it, or NULL. */
 static const struct raft_entry *waiting_entry(const struct server *server)
 {
     const struct server_backlog *backlog = &server->backlog;
@@ -170,25 +195,28 @@ static const struct raft_entry *waiting_entry(const struct server *server)
                : NULL;
 }
 
+/* Rule 4: continues with only the pinned transaction if the data is not compared yet, or if an earlier failure has
+ * already done so. Otherwise gives up the copy, and exits if entries would have to wait for it. */
 static void on_write_failed(struct safety_copy *copy)
 {
     struct server *server = copy->server;
-    enum data_doubt doubt = comparison_doubt(server);
-    bool is_unjudged = (doubt == DOUBT_UNCHECKED || doubt == DOUBT_CHECKING) && !copy->must_keep;
-    if (is_unjudged || copy->retry_at != 0) {
-        copy->retry_at = loop_now(server->loop) + (is_unjudged ? 0 : RETRY_NS);
+    enum comparison_status status = comparison_get_status(server);
+    bool is_uncompared =
+        (status == COMPARISON_NOT_STARTED || status == COMPARISON_RUNNING) && !copy->must_keep;
+    if (is_uncompared || copy->retry_at != 0) {
+        copy->retry_at = loop_now(server->loop) + (is_uncompared ? 0 : RETRY_NS);
         LOG_WARN(&server->log,
-                 is_unjudged ? "cannot copy this member's data; continuing until it is compared"
-                             : "cannot copy this member's data, which differs from the others'; "
-                               "free disk space, and do not restart until the copy is kept",
+                 is_uncompared ? "cannot copy this member's data; continuing until it is compared"
+                               : "cannot copy this member's data, which differs from the others'; "
+                                 "free disk space, and do not restart until the copy is kept",
                  log_error(copy->why.text));
         return;
     }
-    release(copy);
+    unpin(copy);
     copy->has_failed = true;
     const struct raft_entry *entry = waiting_entry(server);
-    if ((entry != NULL && waits_for_copy(copy, doubt, entry)) ||
-        (doubt == DOUBT_DIFFERENT && action_of(server) == CONFIG_INCONSISTENCY_FENCE)) {
+    if ((entry != NULL && waits_for_copy(copy, status, entry)) ||
+        (status == COMPARISON_DATA_DIFFERS && action_of(server) == CONFIG_INCONSISTENCY_FENCE)) {
         fatal("cannot keep a copy of this member's data, which may differ from the other members' "
               "and would be overwritten: %s. Restart when there is space for a copy of the "
               "database, or with --on-inconsistency=report to continue without one",
@@ -211,7 +239,7 @@ static void safety_copy_done(struct job *job)
         on_write_failed(copy);
         return;
     }
-    release(copy);
+    unpin(copy);
     if (copy->err != ERR_OK) {
         fatal("cannot rename or delete the copy of this member's data: %s; free disk space or "
               "repair the disk, then restart",
@@ -223,7 +251,7 @@ static void safety_copy_done(struct job *job)
                  log_str("path", copy->kept_path));
         mem_free(copy->kept_path);
         copy->kept_path = NULL;
-        member_status_on_kept_data(server);
+        member_status_on_safety_copy(server);
     }
 }
 
@@ -247,32 +275,36 @@ void safety_copy_on_install(struct server *server)
     struct safety_copy *copy = server->tasks->safety_copy;
     copy->must_keep = true;
     if (copy->step == COPY_IDLE) {
-        release(copy);
+        unpin(copy);
     }
 }
 
+/* Starts the next job: keeps or deletes the file once the comparison has ended, and otherwise pins the state and
+ * writes the file as the table above says. */
 static void safety_copy_turn(struct server *server)
 {
     struct safety_copy *copy = server->tasks->safety_copy;
-    enum data_doubt doubt = comparison_doubt(server);
-    copy->must_keep |= doubt == DOUBT_DIFFERENT;
+    enum comparison_status status = comparison_get_status(server);
+    copy->must_keep |= status == COMPARISON_DATA_DIFFERS;
     if (copy->step != COPY_IDLE || server->is_stopping) {
         return;
     }
-    if (copy->has_file && (doubt == DOUBT_DIFFERENT || doubt == DOUBT_NONE)) {
+    if (copy->has_file && (status == COMPARISON_DATA_DIFFERS || status == COMPARISON_NOT_NEEDED)) {
         begin_step(copy, copy->must_keep ? COPY_KEEP : COPY_DELETE);
         return;
     }
-    if (doubt == DOUBT_NONE || !lacks_copy(copy)) {
+    if (status == COMPARISON_NOT_NEEDED || !lacks_copy(copy)) {
         copy->has_failed = false;
-        copy->has_held &= doubt != DOUBT_NONE;
-        release(copy);
+        copy->has_pinned &= status != COMPARISON_NOT_NEEDED;
+        unpin(copy);
         return;
     }
-    /* The dialect waits until the leader is identified. An upstream leader suspends the doubt. */
+    /* Ignore the next entry while dialects.c pauses applying: the leader may turn out to run upstream etcd, under
+     * which no copy is made. */
     const struct raft_entry *entry = dialects_pause_apply(server) ? NULL : waiting_entry(server);
-    bool is_due = is_copy_due(copy, doubt) || (entry != NULL && waits_for_copy(copy, doubt, entry));
-    if ((is_due || entry != NULL) && try_hold(copy) && is_due) {
+    bool is_due =
+        is_copy_due(copy, status) || (entry != NULL && waits_for_copy(copy, status, entry));
+    if ((is_due || entry != NULL) && try_pin(copy) && is_due) {
         begin_step(copy, COPY_WRITE);
     }
 }
@@ -285,23 +317,25 @@ static void safety_copy_load(struct server *server)
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     copy->server = server;
-    copy->began_at = raft.last_index;
+    copy->startup_last_index = raft.last_index;
     copy->has_file = unconfirmed_database_exists(server->options.env->disk, server->config);
     server->tasks->safety_copy = copy;
 }
 
-/* Only a comparison that this process sees to its end may delete a copy. A forced cluster has none. */
+/* Sets `must_keep` unless a comparison is still to come, since only its result may delete a copy. A forced new
+ * cluster has no other members to compare with. */
 static void safety_copy_start(struct server *server)
 {
     struct safety_copy *copy = server->tasks->safety_copy;
-    copy->must_keep = member_status_began_forced(server) || comparison_doubt(server) == DOUBT_NONE;
+    copy->must_keep = member_status_began_forced(server) ||
+                      comparison_get_status(server) == COMPARISON_NOT_NEEDED;
 }
 
 static bool safety_copy_is_stopped(struct server *server)
 {
     struct safety_copy *copy = server->tasks->safety_copy;
     if (copy->step == COPY_IDLE) {
-        release(copy);
+        unpin(copy);
     }
     return copy->step == COPY_IDLE;
 }

@@ -12,9 +12,10 @@
 
 #include "rpc.pb-c.h"
 
-/* Upstream applies no write while it hashes, and reads its whole database. So the pause between two rounds grows with
- * the database, unless --corrupt-check-time sets it. Without that flag, a database above ROUTINE_BYTES_MAX is compared
- * only after this member has refused an entry that an upstream member may have applied. */
+/* Upstream applies no write while it hashes, and reads its whole database. So the pause between two rounds grows
+ * with the database, unless --corrupt-check-time sets it. Without that flag, a database above ROUTINE_BYTES_MAX is
+ * compared only after this member has refused an entry that an upstream member may have applied. The pause is at
+ * least PAUSE_ELECTIONS election timeouts. */
 #define PAUSE_ELECTIONS 5
 #define PAUSE_PER_MIB_NS (500 * NS_PER_MS)
 #define ROUTINE_BYTES_MAX ((uint64_t)256 << 20)
@@ -26,8 +27,9 @@ struct upstream_check {
     struct arena arena;
     struct server_request request;
     bool is_running;
-    size_t rounds_owed; /* rounds still due after such a refusal, enough to reach every member */
-    mono_ns paused_at;
+    /* extra rounds due after such a refusal, enough to reach every member */
+    size_t extra_rounds;
+    mono_ns paused_at;   /* when the last round ended */
     size_t cursor;       /* the next index in server->connected */
     raft_id member;      /* of the current or last round */
     unsigned mismatches; /* with that member since it last agreed */
@@ -65,7 +67,7 @@ static void count_mismatch(struct upstream_check *check)
     }
 }
 
-static void pause_rounds(struct upstream_check *check)
+static void begin_pause(struct upstream_check *check)
 {
     check->paused_at = loop_now(check->server->loop);
     check->is_running = false;
@@ -84,18 +86,22 @@ static bool is_due(const struct upstream_check *check)
     }
     backend_stats(server->machine->backend, &stats);
     return paused >= (stats.size_in_use >> 20) * PAUSE_PER_MIB_NS &&
-           (stats.size_in_use <= ROUTINE_BYTES_MAX || check->rounds_owed > 0 ||
+           (stats.size_in_use <= ROUTINE_BYTES_MAX || check->extra_rounds > 0 ||
             check->mismatches > 0);
 }
 
+/* Schedules extra rounds if this member has refused an entry that upstream members may have applied: one with a
+ * permission check, in a mixed cluster, and not for a missing key or lease. */
 void upstream_check_on_refusal(struct server *server, enum request_kind kind, enum status status)
 {
     if (request_type(kind)->needs != NULL && status != STATUS_LEASE_NOT_FOUND &&
         status != STATUS_KEY_NOT_FOUND && server->machine->dialects.own != DIALECT_NATIVE) {
-        server->tasks->upstream_check->rounds_owed = server->connected.count;
+        server->tasks->upstream_check->extra_rounds = server->connected.count;
     }
 }
 
+/* Ends a round by comparing the hashes. They are comparable only at equal compact revisions. It is also a mismatch
+ * if this member lacks the other's revision or compaction. */
 static void on_own_hash(struct server_request *request)
 {
     struct upstream_check *check = CONTAINER_OF(request, struct upstream_check, request);
@@ -113,7 +119,7 @@ static void on_own_hash(struct server_request *request)
     if (differs || lacks_compaction) {
         count_mismatch(check);
     } else if (is_comparable) {
-        check->rounds_owed -= check->rounds_owed > 0;
+        check->extra_rounds -= check->extra_rounds > 0;
         clear_mismatches(check);
     } else {
         LOG_DEBUG(&check->server->log, "skipped a comparison with an upstream member",
@@ -121,16 +127,17 @@ static void on_own_hash(struct server_request *request)
                                                          : status_row(request->status)->text));
     }
     arena_reset(&check->arena);
-    pause_rounds(check);
+    begin_pause(check);
 }
 
+/* Computes this member's hash at the revision that the upstream member has reported. */
 static void on_upstream_hash(void *ctx)
 {
     struct upstream_check *check = ctx;
     struct server *server = check->server;
     const struct peer_hash *theirs = &check->hashes->of[0];
     if (check->hashes->count == 0 || !theirs->has_hash || theirs->revision <= 0) {
-        pause_rounds(check);
+        begin_pause(check);
         return;
     }
     Etcdserverpb__HashKVRequest *message =
@@ -150,6 +157,7 @@ static bool runs_upstream(const struct server *server, raft_id id)
     return peers_release(server->peers, id).family == PEER_UPSTREAM;
 }
 
+/* Returns the next connected upstream member in round-robin order, or RAFT_NONE. */
 static raft_id next_member(struct upstream_check *check)
 {
     const struct server *server = check->server;
@@ -171,8 +179,9 @@ static void upstream_check_tick(struct server *server)
     if (check->mismatches > 0 && !runs_upstream(server, check->member)) {
         clear_mismatches(check);
     }
+    /* Keep restarting the pause while no member runs upstream etcd, or this one is still starting. */
     if (server->machine->dialects.own == DIALECT_NATIVE || !server->has_published) {
-        pause_rounds(check);
+        begin_pause(check);
     }
     if (!is_due(check)) {
         return;
@@ -190,7 +199,7 @@ static void upstream_check_load(struct server *server)
     check->server = server;
     check->hashes = peer_hashes_new(server);
     background_arena_init(server, &check->arena);
-    pause_rounds(check);
+    begin_pause(check);
     server->tasks->upstream_check = check;
 }
 

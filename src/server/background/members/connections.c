@@ -1,5 +1,7 @@
-/* Keeps the peer connections in line with the applied membership, once WAL replay has made that current. Also delays
- * readiness while peers may have a stale DNS record for this member. */
+/* Keeps the peer connections in line with the applied membership, once WAL replay has made that current.
+ *
+ * Also delays readiness after a start while peers may have a stale DNS record for this member. If it advertises a host
+ * name, it is not ready while a voter that it can dial has not dialed back, for at most DNS_CACHE_NS. */
 #include "server/background/tasks.h"
 
 #include "bootstrap/joining.h"
@@ -11,6 +13,7 @@
 void server__connect(struct server *server, const struct member_set *members)
 {
     struct raft_id_set *connected = &server->connected;
+    /* Allow group commit only in a single-member cluster, because it would delay the other members' commits. */
     wal_gather(node_wal(server->node), member_set_count(members) <= 1);
     for (size_t i = 0; i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
@@ -73,6 +76,7 @@ void server__members_changed(struct server *server, bool has_new_urls)
     server->tasks->has_new_urls |= has_new_urls;
 }
 
+/* Starts the wait if an advertised peer URL has a host name that is neither an IP address nor the loopback. */
 static void begin_dns_wait(struct server *server)
 {
     const struct url_list *urls = &server->config->initial_advertise_peer_urls;
@@ -84,14 +88,15 @@ static void begin_dns_wait(struct server *server)
     }
 }
 
-/* Returns true if another voter has not connected to this member. `must_run` leaves out those that it cannot reach. */
-static bool misses_voter(const struct server *server, bool must_run)
+/* Returns true if another voter has not connected to this member. With `only_reachable`, only voters that this
+ * member has dialed count. */
+static bool lacks_incoming_voter(const struct server *server, bool only_reachable)
 {
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
     for (size_t i = 0; i < voters->count; i++) {
         struct peer_streams streams = peers_streams(server->peers, voters->ids[i]);
         if (voters->ids[i] != server->machine->member_id && !streams.is_accepted &&
-            (streams.is_dialed || !must_run)) {
+            (streams.is_dialed || !only_reachable)) {
             return true;
         }
     }
@@ -102,13 +107,15 @@ static bool misses_voter(const struct server *server, bool must_run)
  * other, so a rolling restart must not continue yet. */
 bool server__awaits_dns(const struct server *server)
 {
-    return loop_now(server->loop) < server->tasks->dns_fresh_at && misses_voter(server, true);
+    return loop_now(server->loop) < server->tasks->dns_fresh_at &&
+           lacks_incoming_voter(server, true);
 }
 
+/* Ends the wait early once every voter has connected. */
 static void end_dns_wait(struct server *server)
 {
     if (loop_now(server->loop) < server->tasks->dns_fresh_at && server->has_published &&
-        !misses_voter(server, false)) {
+        !lacks_incoming_voter(server, false)) {
         server->tasks->dns_fresh_at = 0;
     }
 }

@@ -1,43 +1,42 @@
-/* Elections that need not wait for a whole election timeout. A single member campaigns immediately.
- * A member among others shortens the timeout:
+/* Starts elections without waiting for a whole election timeout. The only voter of a cluster campaigns immediately.
+ * Otherwise there are three cases:
  *
- *   after its start      once it is connected to the others, it skips all but two ticks, which are left
- *                        for the heartbeat of a leader (--initial-election-tick-advance)
- *   after a lost leader  when all its streams with the leader have closed and dialing again has failed, as after the
- *                        exit of a process. The voters then poll each other in a fixed order (raft_poll()), which
- *                        changes nothing unless a quorum has lost the leader too
- *   after a grace period if the leader stays unreachable, but may rely on the election timeout, as upstream etcd
- *                        does, or if dialing it hangs
+ *   1. After the start, once it is connected to the others, a member skips all ticks but two, which are left for a
+ *      leader's heartbeat (--initial-election-tick-advance).
+ *   2. The leader is "lost": all streams with it have closed and dialing again has failed, as after the exit of its
+ *      process. The voters then "poll" in a fixed order: each requests pre-votes (raft_poll()), which changes nothing
+ *      unless a quorum has lost the leader too.
+ *   3. The leader stays unreachable without being lost, because dialing hangs or it may rely on the election timeout, as
+ *      upstream etcd does. After a grace period, the member skips the rest of the timeout.
  *
- * The last two need --pre-vote. Nothing that a leader does may assume that it has no successor yet.
+ * Cases 2 and 3 need --pre-vote. A leader must therefore never assume that it has no successor for an election timeout.
  *
- * Compatibility: etcd does the first. */
+ * Compatibility: upstream etcd has only case 1. */
 #include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "server/background/members/members.h"
 
 struct elections {
-    bool has_campaigned; /* as the only voter, at start */
-    bool is_past_first;  /* The first election is no longer accelerated. */
-    mono_ns started_at;  /* the first tick in a cluster of several members */
-    raft_term down_term; /* the term that `down_ticks` refers to */
-    uint64_t down_ticks; /* consecutive ticks at which the leader was unreachable */
+    bool has_campaigned;          /* as the only voter, at start */
+    bool is_startup_advance_done; /* Case 1 has happened or timed out. */
+    mono_ns started_at;           /* the first tick in a cluster of several members */
+    raft_term down_term;          /* the term that `down_ticks` refers to */
+    uint64_t down_ticks;          /* consecutive ticks at which the leader was unreachable */
     struct server *server;
-    raft_term
-        /* the term whose leader had a stream to this member, and allows early elections */
-        streamed_term;
+    /* Only the leader of this term can be lost: it has had a stream with this member, and allows early elections. */
+    raft_term streamed_term;
     raft_term lost_term; /* the term whose leader is considered lost, or 0 */
-    raft_term
-        /* the term whose leader sent a message while considered lost, which is possible without streams */
-        heard_term;
+    /* The leader of this term sent a message while it was considered lost, which is possible without streams. */
+    raft_term heard_term;
     struct timer poll;
     bool is_last_resort; /* This member has priority 0, and reaches a voter with a higher one. */
-    uint64_t round_ns;   /* the interval between this member's polls */
-    mono_ns calm_until;  /* No leader counts as lost before then. */
+    uint64_t poll_interval_ns; /* the interval between this member's polls */
+    mono_ns no_polls_until;    /* No leader counts as lost before then. */
 };
 
-#define FIRST_NS (5 * NS_PER_SEC)
+/* Case 1 is possible for this long, and leaves this many ticks. */
+#define STARTUP_WINDOW_NS (5 * NS_PER_SEC)
 #define TICKS_LEFT 2
 /* Part of the election timeout for which the leader may be unreachable, as while a proxy restarts:
  * half of it, plus the time to redial. */
@@ -45,14 +44,14 @@ struct elections {
 /* The first voter waits this long before it polls, so that the others have noticed the loss too. */
 #define FIRST_POLL_NS (3 * NS_PER_MS)
 /* Each further voter polls after two round trips plus this time, in which its predecessor can request its vote. */
-#define STEP_NS (15 * NS_PER_MS)
+#define POLL_STAGGER_NS (15 * NS_PER_MS)
 
 static uint32_t ticks_to_skip(const struct server *server)
 {
     return (uint32_t)server->config->election_ticks - TICKS_LEFT;
 }
 
-static void log_first(const struct server *server, size_t active)
+static void log_startup_advance(const struct server *server, size_t active)
 {
     uint32_t ticks = ticks_to_skip(server);
     uint64_t ns = ticks * server->config->heartbeat_ms * NS_PER_MS;
@@ -64,7 +63,8 @@ static void log_first(const struct server *server, size_t active)
              log_u64("active-remote-members", active));
 }
 
-static void hasten_first(struct server *server)
+/* Case 1. Like upstream, it needs connections to at least two other members. */
+static void advance_ticks_at_startup(struct server *server)
 {
     struct elections *elections = server->tasks->elections;
     size_t active = 0;
@@ -76,16 +76,16 @@ static void hasten_first(struct server *server)
         active += server__reaches(server, id) && !server__is_replica(server, id);
     }
     if (active > 1) {
-        log_first(server, active);
+        log_startup_advance(server, active);
         node_advance(server->node, ticks_to_skip(server));
     }
-    elections->is_past_first =
-        active > 1 || loop_now(server->loop) - elections->started_at > FIRST_NS;
+    elections->is_startup_advance_done =
+        active > 1 || loop_now(server->loop) - elections->started_at > STARTUP_WINDOW_NS;
 }
 
-/* After the grace period the rest of the election timeout is skipped. Its random part is left as
- * it is: a shorter one would mean more split votes where the round trip is long. */
-static void hasten_without_leader(struct server *server)
+/* Case 3. The random part of the election timeout is not skipped: a shorter one would mean more split votes where
+ * the round trip is long. */
+static void advance_ticks_after_grace(struct server *server)
 {
     struct elections *elections = server->tasks->elections;
     raft_term term = raft_current_term(node_raft(server->node));
@@ -105,6 +105,7 @@ static void hasten_without_leader(struct server *server)
 
 /* ---- a lost leader ---------------------------------------------------------------------------- */
 
+/* Returns true if `a` polls before `b`: by higher priority, then by lower ID. */
 static bool precedes(const struct server *server, member_id a, member_id b)
 {
     uint64_t priority = priority_in_effect(server, a);
@@ -134,9 +135,9 @@ static void schedule_first_poll(struct elections *elections)
                 priority_in_effect(server, self) == 0 && priority_in_effect(server, id) > 0;
         }
     }
-    uint64_t step_ns = STEP_NS + 2 * round_trip_ns;
+    uint64_t step_ns = POLL_STAGGER_NS + 2 * round_trip_ns;
     rank += priority_can_lead(server) ? 0 : count;
-    elections->round_ns = count * step_ns;
+    elections->poll_interval_ns = count * step_ns;
     timer_start(server->loop, &elections->poll,
                 loop_now(server->loop) + FIRST_POLL_NS + rank * step_ns);
 }
@@ -148,14 +149,16 @@ static void election_on_poll(struct timer *timer)
     struct server *server = elections->server;
     raft_poll(node_raft(server->node), elections->is_last_resort);
     server__kick(server);
-    if (elections->round_ns < server__election_ns(server)) {
-        timer_start(server->loop, timer, loop_now(server->loop) + elections->round_ns);
-        elections->round_ns += elections->round_ns / 2;
+    if (elections->poll_interval_ns < server__election_ns(server)) {
+        timer_start(server->loop, timer, loop_now(server->loop) + elections->poll_interval_ns);
+        elections->poll_interval_ns += elections->poll_interval_ns / 2;
     }
 }
 
-/* One closed stream proves nothing, and neither does a failed dial while the leader's own connections work. */
-static bool is_leader_lost(struct elections *elections, raft_term term)
+/* Updates `streamed_term` and `heard_term`, and returns true if all streams with the leader are closed and dialing
+ * it fails. One closed stream proves nothing, and neither does a failed dial while the leader's own connections
+ * work. */
+static bool detect_leader_loss(struct elections *elections, raft_term term)
 {
     const struct server *server = elections->server;
     if (server->leader == RAFT_NONE || server->is_leader || !server->config->pre_vote ||
@@ -171,26 +174,30 @@ static bool is_leader_lost(struct elections *elections, raft_term term)
            (streams.cannot_dial || PLANTED(hasty_election));
 }
 
-/* A proxy that keeps resetting connections causes at most one early election per election timeout. */
-static void follow_leader_loss(struct elections *elections)
+/* Case 2: starts polling when the leader becomes lost, and stops when it is back or the term has changed. */
+static void update_polling(struct elections *elections)
 {
     struct server *server = elections->server;
     struct raft *raft = node_raft(server->node);
     raft_term term = raft_current_term(raft);
+    /* Raft clears its flag when it hears the leader. Such a leader counts as lost again only after TICKS_LEFT ticks
+     * of silence. */
     if (elections->lost_term == term && !raft_is_leader_lost(raft)) {
         elections->heard_term = term;
     }
-    bool is_lost = is_leader_lost(elections, term) &&
+    bool is_lost = detect_leader_loss(elections, term) &&
                    (elections->heard_term != term || raft_leaderless_ticks(raft) >= TICKS_LEFT);
     if (elections->lost_term != 0 && (!is_lost || elections->lost_term != term)) {
+        /* Allow one early election per election timeout, in case a proxy keeps resetting connections. */
         if (elections->lost_term != term) {
-            elections->calm_until = loop_now(server->loop) + server__election_ns(server);
+            elections->no_polls_until = loop_now(server->loop) + server__election_ns(server);
         }
         elections->lost_term = 0;
         raft_set_leader_lost(raft, false);
         timer_stop(server->loop, &elections->poll);
     }
-    if (elections->lost_term == 0 && is_lost && loop_now(server->loop) >= elections->calm_until) {
+    if (elections->lost_term == 0 && is_lost &&
+        loop_now(server->loop) >= elections->no_polls_until) {
         elections->lost_term = term;
         raft_set_leader_lost(raft, true);
         schedule_first_poll(elections);
@@ -204,11 +211,12 @@ static void tick(struct server *server)
     if (machine_is_alone(server->machine) || server->is_leader || server__runs_as_replica(server)) {
         return;
     }
-    if (!server->tasks->elections->is_past_first && server->config->initial_election_tick_advance) {
-        hasten_first(server);
+    if (!server->tasks->elections->is_startup_advance_done &&
+        server->config->initial_election_tick_advance) {
+        advance_ticks_at_startup(server);
     }
     if (server->config->pre_vote) {
-        hasten_without_leader(server);
+        advance_ticks_after_grace(server);
     }
 }
 
@@ -219,7 +227,7 @@ static void turn(struct server *server)
     const struct machine *machine = server->machine;
     const struct raft_id_set *voters = &machine->conf_state.voters;
     struct raft_status raft;
-    follow_leader_loss(server->tasks->elections);
+    update_polling(server->tasks->elections);
     if (server->tasks->elections->has_campaigned) {
         return;
     }

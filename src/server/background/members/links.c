@@ -41,10 +41,13 @@ struct member_view {
     bool is_polled;  /* A poll has ended, or the member cannot be polled. */
     bool has_report; /* The last poll has succeeded. */
     struct link_report report;
-    bool is_responsive;
+    bool is_responsive; /* It has responded to Raft within an election timeout. */
+    /* The lag is measured by a moving target: when the member has stored `target`, `caught_up_at` becomes `target_at`,
+     * and the target moves to the present commit index. */
     raft_index target; /* This was the commit index at `target_at`. */
     mono_ns target_at;
-    mono_ns current_at; /* The member has all entries that were committed at this time; 0: never. */
+    /* The member has all entries that were committed at this time; 0: never. */
+    mono_ns caught_up_at;
 };
 
 struct links {
@@ -163,7 +166,8 @@ static void poll_member(struct server *server, struct member_view *view, bool is
 
 /* ---- links and health ------------------------------------------------------------------------ */
 
-/* Prefers the report of the dialing member, because only it notices within seconds that a stream has gone silent. */
+/* Returns true if `from` has a stream to `to`, or neither has reported. The dialing member's report is preferred,
+ * because only it notices within seconds that a stream has gone silent. */
 static bool can_dial(const struct member_view *from, const struct member_view *to)
 {
     if (from->has_report) {
@@ -179,8 +183,8 @@ static bool are_linked(const struct member_view *a, const struct member_view *b)
 
 static bool is_healthy(const struct member_view *view)
 {
-    mono_ns lag_ns = loop_now(view->server->loop) - view->current_at;
-    return view->is_responsive && view->current_at != 0 &&
+    mono_ns lag_ns = loop_now(view->server->loop) - view->caught_up_at;
+    return view->is_responsive && view->caught_up_at != 0 &&
            lag_ns <= LAG_MAX_NS + server__election_ns(view->server);
 }
 
@@ -219,6 +223,8 @@ static size_t healthy_voters(const struct server *server, member_id added,
     return count;
 }
 
+/* Returns how many more voters may fail, by the rule at the top of this file. `added` is a learner that counts as a
+ * voter, or 0. votes[i] is the number of votes that voter i could get, including its own. */
 static uint32_t tolerance_with(const struct server *server, member_id added)
 {
     const struct member_view *voters[RAFT_MEMBERS_MAX];
@@ -243,7 +249,7 @@ static uint32_t tolerance_with(const struct server *server, member_id added)
 }
 
 /* Returns what is wrong with a voter, or NULL. */
-static const char *weakness_of(const struct member_view *view)
+static const char *voter_fault(const struct member_view *view)
 {
     if (view == NULL || !view->is_responsive) {
         return "does not respond to the leader";
@@ -258,15 +264,15 @@ static const char *weakness_of(const struct member_view *view)
 }
 
 /* Describes the first unhealthy voter or broken link; `why` stays empty if there is none. */
-static void find_weakness(const struct server *server, struct errbuf *why)
+static void describe_first_fault(const struct server *server, struct errbuf *why)
 {
     const struct raft_id_set *ids = &server->machine->conf_state.voters;
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     struct errbuf names[2];
     for (size_t i = 0; i < ids->count; i++) {
-        const char *weakness = weakness_of(find_view(server->tasks->links, ids->ids[i]));
-        if (weakness != NULL) {
-            errf(why, ERR_OK, "%s %s", member_label(server, ids->ids[i], &names[0]), weakness);
+        const char *fault = voter_fault(find_view(server->tasks->links, ids->ids[i]));
+        if (fault != NULL) {
+            errf(why, ERR_OK, "%s %s", member_label(server, ids->ids[i], &names[0]), fault);
             return;
         }
     }
@@ -290,14 +296,14 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
     }
     uint64_t voters = server->machine->conf_state.voters.count;
     uint64_t size = MAX(server->config->cluster_size, voters);
-    /* While nothing is committed, no voter lags. */
+    /* A cluster that commits nothing tolerates no failure, although no voter appears to lag. */
     bool is_stuck = server_verdict(server).progress != NULL;
     *out = (struct server_tolerance){
         .failures = is_stuck ? 0 : tolerance_with(server, 0),
         .failures_max = (uint32_t)(size - quorum_size(size)),
     };
     if (out->failures < out->failures_max) {
-        find_weakness(server, &out->reason);
+        describe_first_fault(server, &out->reason);
         if (out->reason.text[0] == 0 && is_stuck) {
             errf(&out->reason, ERR_OK, "the leader completes no writes");
         } else if (out->reason.text[0] == 0 && voters < size) {
@@ -320,7 +326,7 @@ bool server_link(const struct server *server, member_id id, bool *is_up_out)
     return true;
 }
 
-member_id links_witness(const struct server *server, member_id id)
+member_id links_find_reacher(const struct server *server, member_id id)
 {
     const struct member_view *target = find_view(server->tasks->links, id);
     if (target != NULL && target->is_responsive) {
@@ -395,7 +401,8 @@ static void drop_views(struct server *server)
     }
 }
 
-/* A member starts as lagging, and is current once it has the commit index of that moment. */
+/* Updates the leader's record of a member, and polls it if due. A new record counts as lagging until the member has
+ * the commit index of that moment. */
 static void update_view(struct server *server, const struct member *member,
                         const struct raft_peer_status *peer)
 {
@@ -413,7 +420,7 @@ static void update_view(struct server *server, const struct member *member,
     }
     if (is_self || peer->match >= view->target) {
         view->target = server_commit_index(server);
-        view->current_at = peer->match >= view->target ? now : view->target_at;
+        view->caught_up_at = peer->match >= view->target ? now : view->target_at;
         view->target_at = now;
     }
     view->is_responsive = is_self || peer->freshness > 0;

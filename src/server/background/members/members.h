@@ -24,7 +24,7 @@ void leaving_on_report(void *ctx, raft_id reporter);
 /* ---- this member among the others: publishing.c, transfer.c ----------------------------------- */
 
 /* Call it before applying each entry, until this member has published. */
-void server__note_unpublished(struct server *server, const struct raft_entry *entry);
+void server__check_publish_entry(struct server *server, const struct raft_entry *entry);
 void server__published(void *ctx, member_id id); /* machine_hooks.published */
 /* Call it after installing a snapshot, which may contain the entry that this member waits to apply. */
 void server__publish_after_snapshot(struct server *server);
@@ -40,7 +40,7 @@ bool server__is_handing_over(const struct server *server);
 /* ---- the leader's view of all links: links.c -------------------------------------------------- */
 
 /* Returns a member that reaches member `id`, or RAFT_NONE. The leader is preferred. */
-member_id links_witness(const struct server *server, member_id id);
+member_id links_find_reacher(const struct server *server, member_id id);
 /* Returns true if a quorum of the voters responds to this leader and has caught up. */
 bool links_has_quorum(const struct server *server);
 /* Fails with ERR_AGAIN and the reason unless the learner has caught up, has streams to and from every healthy
@@ -55,7 +55,7 @@ bool roster_allows_promotion(struct server *server, const struct member *learner
                              struct errbuf *why);
 /* Checks whether an automatic removal is allowed. STATUS_NOT_LEADER means that the leader has to decide. A refusal
  * is explained in request->text. */
-enum status roster_judge_removal(struct server *server, struct server_request *request,
+enum status roster_check_removal(struct server *server, struct server_request *request,
                                  member_id id);
 /* Call it for every message from a peer: a vote request proves that its sender runs. */
 void roster_note_message(struct server *server, const struct raft_message *message);

@@ -1,18 +1,20 @@
-/* Members announce their priorities when they connect (peer/peers.h). The leader rates each voter in
- * every tick (enum fitness), and hands over to the best one that has been fit for its waiting time.
+/* --leader-priority: moves leadership to the healthy voter with the highest priority.
+ *
+ * Members announce their priorities when they connect (peer/peers.h). The leader rates each voter in every tick
+ * (enum fitness), and hands over to the best one that has been fit for its waiting time. A manual MoveLeader starts a
+ * "hold", which suspends such transfers for --move-leader-hold. Members send each other their health and the newest
+ * hold (peer/extensions.h).
  *
  * Leadership does not flap, because:
  *
  *   1. A transfer goes only to a strictly higher priority.
  *   2. The waiting time restarts whenever the voter is unfit, and includes at least one write, so a slow
  *      disk shows in an idle cluster too.
- *   3. The waiting time doubles with each strike: a transfer that failed, or leadership that was soon lost
+ *   3. The waiting time doubles with each "strike": a transfer that failed, or leadership that was soon lost
  *      to a lower priority. Every member counts strikes, since any may lead next. The longest waiting time
- *      exceeds the tenure that clears them, so a crash loop ends up with no transfers.
+ *      exceeds the time in office that clears them, so a crash loop ends up with no transfers.
  *   4. Nothing moves while a voter does not support priorities: it would not pass a hold on, and nobody
- *      would hand leadership back to it.
- *
- * Members that support priorities exchange the newest hold and their health (peer/extensions.h). */
+ *      would hand leadership back to it. */
 
 #include "base/planted.h"
 #include "server/background/members/members.h"
@@ -21,18 +23,18 @@
 #include "server/background/tasks.h"
 
 /* These times are in election timeouts, which operators scale with their network and disks. */
-#define WAIT_TIMEOUTS 10
-#define WAIT_TIMEOUTS_AT_ZERO 1 /* applies when the leader has priority 0 */
-#define STABLE_TIMEOUTS 600     /* a tenure of this length clears the strikes */
-#define ATTEMPT_TIMEOUTS 3      /* a transfer that has not succeeded by then has failed */
-#define CAMPAIGN_DELAY_TIMEOUTS 2
+#define WAIT_TIMEOUTS 10          /* the waiting time without strikes */
+#define WAIT_TIMEOUTS_AT_ZERO 1   /* applies when the leader has priority 0 */
+#define STABLE_TIMEOUTS 600       /* a tenure of this length clears the strikes */
+#define ATTEMPT_TIMEOUTS 3        /* a transfer that has not succeeded by then has failed */
+#define CAMPAIGN_DELAY_TIMEOUTS 2 /* a member with priority 0 campaigns this much later */
 #define STRIKES_MAX 6
 static_assert(WAIT_TIMEOUTS << STRIKES_MAX > STABLE_TIMEOUTS, "a crash loop must stop transfers");
 
 /* The reason why leadership does not move is logged at this interval. */
-#define EXPLAIN_NS (60 * NS_PER_SEC)
+#define LOG_INTERVAL_NS (60 * NS_PER_SEC)
 
-/* Serial numbers start from the term times this, so they also grow after restarts. */
+/* The serial numbers of holds start from the term times this, so they also grow after restarts. */
 #define HOLDS_PER_TERM 256
 static_assert(CONFIG_MOVE_LEADER_HOLD_MAX_S <= PEER_HOLD_SECONDS_MAX, "a hold must fit its field");
 
@@ -57,7 +59,7 @@ static const char *const fitness_reasons[] = {
 
 /* Measures for how long one index has trailed another. */
 struct lag {
-    raft_index goal;
+    raft_index goal; /* the leading index at `since` */
     mono_ns since;
 };
 
@@ -82,13 +84,13 @@ struct priorities {
 
     member_id last_leader;
     mono_ns last_leader_since;
-    member_id attempt; /* the target of the transfer in progress, or 0 */
-    mono_ns attempt_at;
-    mono_ns explain_at;
+    member_id transferee; /* the target of the transfer in progress, or 0 */
+    mono_ns transfer_began;
+    mono_ns next_log_at;
 
     uint64_t hold_serial; /* 0: there has been no hold */
     mono_ns hold_until;
-    bool is_hold_at_zero;
+    bool is_hold_at_zero; /* The operator has moved leadership to a member with priority 0. */
 
     struct metric *succeeded;
     struct metric *failed;
@@ -143,7 +145,8 @@ static uint64_t priority_of(const struct server *server, member_id id)
     return MIN(release.leader_priority, CONFIG_LEADER_PRIORITY_MAX);
 }
 
-static void survey_voters(struct server *server)
+/* Updates `is_active` and `unsupported_by` from the voters' releases and priorities, and logs a change. */
+static void update_is_active(struct server *server)
 {
     struct priorities *state = server->tasks->priorities;
     const struct raft_id_set *ids = voter_ids(server);
@@ -204,13 +207,15 @@ static struct peer_health measure_health(struct server *server)
     struct peer_health health = {.can_lead = can_lead};
     for (size_t i = 0; i < ids->count; i++) {
         if (ids->ids[i] != server->machine->member_id && !server__reaches(server, ids->ids[i])) {
+            /* One bit per voter, by position; the field has 63 bits on the wire. */
             health.unreached |= UINT64_C(1) << (i % 63);
         }
     }
     return health;
 }
 
-static enum fitness rate(struct server *server, struct voter *voter, raft_index match)
+/* Rates a voter as a successor, from its last health report and from `match`, the end of its log. */
+static enum fitness rate_voter(struct server *server, struct voter *voter, raft_index match)
 {
     mono_ns now = loop_now(server->loop);
     mono_ns limit = server__election_ns(server) / 2;
@@ -230,6 +235,7 @@ static enum fitness rate(struct server *server, struct voter *voter, raft_index 
     if (2 * (size_t)__builtin_popcountll(unreached) >= count) {
         return FITNESS_ISOLATED;
     }
+    /* Partial if it misses a voter that the leader reaches. */
     return (unreached & ~server->tasks->priorities->health.unreached) != 0 ? FITNESS_PARTIAL
                                                                            : FITNESS_FULL;
 }
@@ -243,7 +249,8 @@ static uint64_t hold_left_s(const struct server *server)
     return until > now ? (until - now + NS_PER_SEC - 1) / NS_PER_SEC : 0;
 }
 
-/* A leader with priority 0 stays only if the operator has chosen such a member. */
+/* Returns true while a hold suspends transfers. It protects a leader with priority 0 only if the operator has chosen
+ * such a member. */
 static bool is_held(const struct server *server)
 {
     return hold_left_s(server) > 0 &&
@@ -257,7 +264,7 @@ void priority_hold(struct server *server, member_id target)
     state->hold_serial = state->hold_serial < first ? first : state->hold_serial + 1;
     state->hold_until = loop_now(server->loop) + (mono_ns)server->config->move_leader_hold_ns;
     state->is_hold_at_zero = priority_of(server, target) == 0;
-    state->attempt = 0;
+    state->transferee = 0;
     if (state->is_active) {
         LOG_INFO(&server->log,
                  "leadership is being moved manually; --leader-priority will not move it back "
@@ -310,7 +317,7 @@ static mono_ns waiting_ns(const struct server *server, const struct voter *voter
     return timeouts * server__election_ns(server) << voter->strikes;
 }
 
-static void strike(const struct server *server, member_id id)
+static void add_strike(const struct server *server, member_id id)
 {
     struct voter *voter = voter_of(server, id);
     if (voter != NULL) {
@@ -319,12 +326,14 @@ static void strike(const struct server *server, member_id id)
     }
 }
 
-static bool is_tenure_stable(const struct server *server)
+static bool has_leader_lasted(const struct server *server)
 {
     return loop_now(server->loop) - server->tasks->priorities->last_leader_since >=
            STABLE_TIMEOUTS * server__election_ns(server);
 }
 
+/* Resets the ratings, counts a successful transfer, and gives the previous leader a strike if it has soon lost to a
+ * lower priority. */
 static void leader_changed(struct server *server)
 {
     struct priorities *state = server->tasks->priorities;
@@ -335,42 +344,45 @@ static void leader_changed(struct server *server)
     if (server->leader == RAFT_NONE || server->leader == state->last_leader) {
         return;
     }
-    if (state->attempt == server->leader) {
-        state->attempt = 0;
+    if (state->transferee == server->leader) {
+        state->transferee = 0;
         metric_add(state->succeeded, 1);
     }
-    if (!is_tenure_stable(server) && hold_left_s(server) == 0 &&
+    if (!has_leader_lasted(server) && hold_left_s(server) == 0 &&
         priority_of(server, state->last_leader) > priority_of(server, server->leader)) {
-        strike(server, state->last_leader);
+        add_strike(server, state->last_leader);
     }
     state->last_leader = server->leader;
     state->last_leader_since = loop_now(server->loop);
-    state->explain_at =
+    state->next_log_at =
         state->last_leader_since + (WAIT_TIMEOUTS + 2) * server__election_ns(server);
 }
 
-static void settle_strikes(struct server *server)
+/* Clears the strikes of a long-standing leader, and gives one to the target of a transfer that has timed out. */
+static void update_strikes(struct server *server)
 {
     struct priorities *state = server->tasks->priorities;
     mono_ns timeout_ns = ATTEMPT_TIMEOUTS * server__election_ns(server);
-    struct voter *leader = is_tenure_stable(server) ? voter_of(server, server->leader) : NULL;
+    struct voter *leader = has_leader_lasted(server) ? voter_of(server, server->leader) : NULL;
     if (leader != NULL) {
         leader->strikes = 0;
     }
-    if (state->attempt != 0 && loop_now(server->loop) - state->attempt_at >= timeout_ns) {
+    if (state->transferee != 0 && loop_now(server->loop) - state->transfer_began >= timeout_ns) {
         LOG_WARN(&server->log, "failed to transfer leadership to a member with a higher priority",
-                 log_hex("transferee-member-id", state->attempt));
+                 log_hex("transferee-member-id", state->transferee));
         metric_add(state->failed, 1);
-        strike(server, state->attempt);
-        state->attempt = 0;
+        add_strike(server, state->transferee);
+        state->transferee = 0;
     }
 }
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
+/* Ranks a successor; higher is better. From the bottom: unfit; priority 0; partly connected or still waiting after a
+ * strike; then all others by priority. */
 uint64_t priority_rank(void *ctx, raft_id member)
 {
-    enum { RANK_UNFIT, RANK_ZERO, RANK_DOUBTFUL };
+    enum { RANK_UNFIT, RANK_ZERO, RANK_UNPROVEN };
     const struct server *server = ctx;
     const struct voter *voter =
         server->tasks->priorities->is_active ? voter_of(server, member) : NULL;
@@ -383,8 +395,8 @@ uint64_t priority_rank(void *ctx, raft_id member)
     }
     bool is_waiting =
         voter->strikes > 0 && loop_now(server->loop) - voter->fit_since < waiting_ns(server, voter);
-    return voter->fitness == FITNESS_PARTIAL || is_waiting ? RANK_DOUBTFUL
-                                                           : RANK_DOUBTFUL + priority;
+    return voter->fitness == FITNESS_PARTIAL || is_waiting ? RANK_UNPROVEN
+                                                           : RANK_UNPROVEN + priority;
 }
 
 raft_id priority_successor(struct server *server)
@@ -411,7 +423,7 @@ static bool track_fitness(struct server *server, struct voter *voter, raft_index
 {
     mono_ns now = loop_now(server->loop);
     enum fitness needed = server->config->leader_priority == 0 ? FITNESS_PARTIAL : FITNESS_FULL;
-    voter->fitness = rate(server, voter, match);
+    voter->fitness = rate_voter(server, voter, match);
     if (voter->fitness < needed) {
         voter->fit_since = 0;
     } else if (voter->fit_since == 0) {
@@ -421,7 +433,8 @@ static bool track_fitness(struct server *server, struct voter *voter, raft_index
     return voter->fit_since != 0 && now - voter->fit_since >= waiting_ns(server, voter);
 }
 
-/* A transfer would abort a membership change, another transfer, or a snapshot for a future voter. */
+/* Returns true if a transfer must wait, because it would abort a membership change, another transfer, or a snapshot
+ * for a future voter, or because this member is stopping. */
 static bool is_busy(const struct server *server, const struct raft_status *raft)
 {
     for (size_t i = 0; i < server->connected.count; i++) {
@@ -430,11 +443,12 @@ static bool is_busy(const struct server *server, const struct raft_status *raft)
             return true;
         }
     }
-    return server->tasks->priorities->attempt != 0 || raft->lead_transferee != RAFT_NONE ||
+    return server->tasks->priorities->transferee != 0 || raft->lead_transferee != RAFT_NONE ||
            !raft_takes_conf_change(node_raft(server->node)) || server->is_stopping ||
            server__is_handing_over(server);
 }
 
+/* Transfers leadership to a voter whose waiting time is over, once it has stored an entry from that time (rule 2). */
 static void hand_over_to(struct server *server, const struct voter *voter, raft_index match)
 {
     struct priorities *state = server->tasks->priorities;
@@ -453,20 +467,20 @@ static void hand_over_to(struct server *server, const struct voter *voter, raft_
                  log_hex("transferee-member-id", voter->id),
                  log_u64("transferee-priority", priority_of(server, voter->id)),
                  log_u64("local-priority", server->config->leader_priority));
-        state->attempt = voter->id;
-        state->attempt_at = loop_now(server->loop);
+        state->transferee = voter->id;
+        state->transfer_began = loop_now(server->loop);
         server__transfer(server, voter->id);
     }
 }
 
-static void explain_wait(struct server *server, const struct voter *voter)
+static void log_why_waiting(struct server *server, const struct voter *voter)
 {
     struct priorities *state = server->tasks->priorities;
     mono_ns now = loop_now(server->loop);
-    if (now < state->explain_at) {
+    if (now < state->next_log_at) {
         return;
     }
-    state->explain_at = now + EXPLAIN_NS;
+    state->next_log_at = now + LOG_INTERVAL_NS;
     LOG_INFO(&server->log,
              "postponing the leadership transfer to a member with a higher --leader-priority",
              log_hex("member-id", voter->id),
@@ -475,8 +489,9 @@ static void explain_wait(struct server *server, const struct voter *voter)
              log_duration("required-healthy-time", (int64_t)waiting_ns(server, voter)));
 }
 
-/* Returns true if a voter has a higher priority than this leader. */
-static bool lead(struct server *server)
+/* On the leader: rates all voters, and hands over to the best one that is ready. Returns true if any voter has a
+ * higher priority than this leader. */
+static bool transfer_if_outranked(struct server *server)
 {
     const struct raft *raft = node_raft(server->node);
     const struct voter *highest = NULL;
@@ -505,8 +520,8 @@ static bool lead(struct server *server)
     if (ready != NULL) {
         hand_over_to(server, ready, ready_match);
     }
-    if (highest != NULL && server->tasks->priorities->attempt == 0) {
-        explain_wait(server, highest);
+    if (highest != NULL && server->tasks->priorities->transferee == 0) {
+        log_why_waiting(server, highest);
     }
     return highest != NULL;
 }
@@ -515,15 +530,15 @@ static void tick(struct server *server)
 {
     struct priorities *state = server->tasks->priorities;
     struct raft *raft = node_raft(server->node);
-    survey_voters(server);
-    settle_strikes(server);
+    update_is_active(server);
+    update_strikes(server);
     state->health = measure_health(server);
     bool defers = state->is_active && server->config->leader_priority == 0;
     raft_set_campaign_delay(
         raft, defers ? CAMPAIGN_DELAY_TIMEOUTS * (uint32_t)server->config->election_ticks : 0);
     bool is_outranked = false;
     if (state->is_active && raft_get_state(raft) == RAFT_LEADER) {
-        is_outranked = lead(server);
+        is_outranked = transfer_if_outranked(server);
     }
     metric_set(state->outranked, is_outranked);
     metric_set(state->hold_seconds, (double)server_leadership(server).hold_s);

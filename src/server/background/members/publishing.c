@@ -7,7 +7,7 @@
 #include "server/request/requests.h"
 
 struct publisher {
-    bool is_on;          /* An entry has been proposed to the current leader. */
+    bool is_proposed;    /* An entry has been proposed to the current leader. */
     mono_ns proposed_at; /* for retries: the entry may be lost with its leader */
     /* The request IDs of this process's first and latest entry; 0 before the first. An entry of an earlier
      * process may still be in the log, and applying that one does not show that this member has caught up. */
@@ -22,11 +22,12 @@ static bool may_publish(const struct server *server)
            member_status_may(server, MAY_PUBLISH) && !releases_are_pending(server);
 }
 
+/* Proposes the entry. The leader of a single-member cluster also proposes the first cluster version. */
 static void publish(struct server *server)
 {
     struct raft_payload *payload = server__encode_publish(server, releases_metadata_form(server));
     struct publisher *publisher = server->tasks->publisher;
-    publisher->is_on = true;
+    publisher->is_proposed = true;
     publisher->proposed_at = loop_now(server->loop);
     publisher->last_id = server__request_id(raft_payload_slice(payload));
     publisher->first_id = publisher->first_id == 0 ? publisher->last_id : publisher->first_id;
@@ -48,7 +49,7 @@ static void tick(struct server *server)
 
 static void leader_changed(struct server *server)
 {
-    server->tasks->publisher->is_on = false;
+    server->tasks->publisher->is_proposed = false;
     if (may_publish(server)) {
         publish(server);
     }
@@ -57,19 +58,20 @@ static void leader_changed(struct server *server)
 /* Publishing may become possible some time after the leader is known. */
 static void turn(struct server *server)
 {
-    if (!server->tasks->publisher->is_on && !server->is_stopping && may_publish(server)) {
+    if (!server->tasks->publisher->is_proposed && !server->is_stopping && may_publish(server)) {
         publish(server);
         server__kick(server);
     }
 }
 
-void server__note_unpublished(struct server *server, const struct raft_entry *entry)
+void server__check_publish_entry(struct server *server, const struct raft_entry *entry)
 {
     struct publisher *publisher = server->tasks->publisher;
     ASSERT(!server->has_published);
     uint64_t id = entry->type == RAFT_ENTRY_NORMAL
                       ? server__request_id(raft_payload_slice(entry->payload))
                       : 0;
+    /* first_id <= id <= last_id, in a form that survives wrap-around. */
     publisher->is_applying_own =
         id != 0 && id - publisher->first_id <= publisher->last_id - publisher->first_id;
 }
@@ -89,7 +91,7 @@ void server__published(void *ctx, member_id id)
 void server__publish_after_snapshot(struct server *server)
 {
     if (!server->has_published) {
-        server->tasks->publisher->is_on = false; /* turn() publishes again. */
+        server->tasks->publisher->is_proposed = false; /* turn() publishes again. */
         server__kick(server);
     }
 }

@@ -1,4 +1,5 @@
-/* The leader limits what it sends to replicas:
+/* Read replicas are learners that serve clients and are never promoted. Upstream members do not know them, and are
+ * called "unsupported" here. This file checks for such members, and limits what the leader sends to replicas:
  *
  *   heartbeats  Those that only confirm a read index are skipped, because replicas are no part of the
  *               quorum.
@@ -17,22 +18,23 @@
 #include <inttypes.h>
 
 /* A snapshot transfer to one replica delays that to another by at most this long. */
-#define SNAPSHOT_TURN_NS (60 * NS_PER_SEC)
+#define SNAPSHOT_WAIT_MAX_NS (60 * NS_PER_SEC)
 /* A persistent problem is logged at this interval. */
 #define WARN_NS (30 * NS_PER_SEC)
 
 /* The leader's record of one replica. */
 struct replica {
-    member_id id; /* 0: the slot is free */
-    mono_ns heartbeat_at;
-    mono_ns snapshot_began; /* 0: no transfer is in progress */
-    mono_ns snapshot_not_before;
+    member_id id;                /* 0: the slot is free */
+    mono_ns heartbeat_at;        /* when the last heartbeat was let through */
+    mono_ns snapshot_began;      /* 0: no transfer is in progress */
+    mono_ns snapshot_not_before; /* the end of the pause after its last transfer */
+    /* A MsgSnap was withheld, and Raft must be made to repeat it. */
     bool is_snapshot_deferred;
 };
 
 struct replicas {
-    struct replica of[MEMBER_REPLICAS_MAX];
-    bool has_checked_flag;
+    struct replica records[MEMBER_REPLICAS_MAX];
+    bool has_checked_flag; /* check_read_replica_flag() has run. */
     mono_ns leader_seen_at;
     mono_ns warn_at;
     struct metric *is_replica;
@@ -90,6 +92,7 @@ void replicas_encode_addition(const struct server *server, const struct member *
 {
     bool has_replicas =
         member_is_replica(member) || member_set_replica_count(server->machine->members) > 0;
+    /* An "exempt" addition does not count replicas against --max-learners. */
     if (member->is_learner && has_replicas && find_unsupported(server) == NULL) {
         member_encode_exempt_addition(member, out);
     } else {
@@ -108,15 +111,15 @@ bool replicas_ignores_message(const struct server *server, const struct raft_mes
 
 /* ---- what the leader sends ------------------------------------------------------------------- */
 
-/* Returns NULL if all slots are taken, which lasts until the tick after a removal. */
+/* Finds or adds a replica's record. Returns NULL if all slots are taken, which lasts until the tick after a removal. */
 static struct replica *record_of(struct replicas *replicas, member_id id)
 {
     struct replica *vacant = NULL;
-    for (size_t i = 0; i < ARRAY_LEN(replicas->of); i++) {
-        if (replicas->of[i].id == id) {
-            return &replicas->of[i];
+    for (size_t i = 0; i < ARRAY_LEN(replicas->records); i++) {
+        if (replicas->records[i].id == id) {
+            return &replicas->records[i];
         }
-        vacant = vacant == NULL && replicas->of[i].id == 0 ? &replicas->of[i] : vacant;
+        vacant = vacant == NULL && replicas->records[i].id == 0 ? &replicas->records[i] : vacant;
     }
     if (vacant != NULL) {
         vacant->id = id;
@@ -134,9 +137,10 @@ static bool may_send_snapshot(const struct server *server, const struct replica 
             return false;
         }
     }
-    for (size_t i = 0; i < ARRAY_LEN(replicas->of); i++) {
-        mono_ns began = replicas->of[i].snapshot_began;
-        if (began != 0 && (&replicas->of[i] == replica || now - began < SNAPSHOT_TURN_NS)) {
+    for (size_t i = 0; i < ARRAY_LEN(replicas->records); i++) {
+        mono_ns began = replicas->records[i].snapshot_began;
+        if (began != 0 &&
+            (&replicas->records[i] == replica || now - began < SNAPSHOT_WAIT_MAX_NS)) {
             return false;
         }
     }
@@ -169,11 +173,12 @@ bool replicas_withholds_message(struct server *server, const struct raft_message
     return false;
 }
 
+/* Frees the records of removed replicas, starts the pause after a finished transfer, and retries deferred snapshots. */
 static void track_snapshots(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    for (size_t i = 0; i < ARRAY_LEN(server->tasks->replicas->of); i++) {
-        struct replica *replica = &server->tasks->replicas->of[i];
+    for (size_t i = 0; i < ARRAY_LEN(server->tasks->replicas->records); i++) {
+        struct replica *replica = &server->tasks->replicas->records[i];
         if (replica->id == 0 || member_set_find(server->machine->members, replica->id) == NULL) {
             *replica = (struct replica){0};
             continue;
@@ -184,6 +189,7 @@ static void track_snapshots(struct server *server)
         }
         if (replica->is_snapshot_deferred && may_send_snapshot(server, replica)) {
             replica->is_snapshot_deferred = false;
+            /* Reporting a failure makes Raft send the MsgSnap again. */
             raft_report_snapshot(node_raft(server->node), replica->id, false);
         }
     }
@@ -191,7 +197,8 @@ static void track_snapshots(struct server *server)
 
 /* ---- logs and metrics ------------------------------------------------------------------------ */
 
-static void check_flag(const struct server *server)
+/* Logs if --read-replica disagrees with this member's role, which was fixed when it joined. */
+static void check_read_replica_flag(const struct server *server)
 {
     bool is_replica = server__runs_as_replica(server);
     if (server->config->read_replica && !is_replica) {
@@ -207,7 +214,7 @@ static void check_flag(const struct server *server)
     }
 }
 
-static void warn(struct server *server, const struct member *unsupported)
+static void log_persistent_problems(struct server *server, const struct member *unsupported)
 {
     struct replicas *replicas = server->tasks->replicas;
     mono_ns now = loop_now(server->loop);
@@ -250,8 +257,8 @@ static raft_index largest_lag(const struct server *server)
     return lag;
 }
 
-/* A replica never campaigns, so Raft alone would name a lost leader forever, and requests that require
- * a leader would not fail. */
+/* Makes a replica forget a leader that has been silent for two election timeouts. A replica never campaigns, so Raft
+ * would name that leader forever, and requests that require a leader would not fail. */
 static void forget_silent_leader(struct server *server)
 {
     struct raft *raft = node_raft(server->node);
@@ -269,11 +276,11 @@ static void tick(struct server *server)
     const struct member *unsupported = count > 0 ? find_unsupported(server) : NULL;
     if (server->has_published && !replicas->has_checked_flag) {
         replicas->has_checked_flag = true;
-        check_flag(server);
+        check_read_replica_flag(server);
     }
     track_snapshots(server);
     forget_silent_leader(server);
-    warn(server, unsupported);
+    log_persistent_problems(server, unsupported);
     metric_set(replicas->is_replica, server__runs_as_replica(server));
     metric_set(replicas->count, (double)count);
     metric_set(replicas->unsupported, unsupported != NULL);

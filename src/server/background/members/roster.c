@@ -18,6 +18,9 @@
  * failure tolerance: with one dead voter, a cluster of 4 needs all 3 others, just as a cluster of 3 needs both
  * others.
  *
+ * The leader keeps a `struct absence` for each member that it does not hear. A "witness" is another member that
+ * reports a connection to the absent one (links.c), and so keeps it from counting as dead.
+ *
  * Only the current leader's observations count: a new leader waits for the whole timeout. */
 #include "server/background/tasks.h"
 
@@ -35,9 +38,10 @@
 #define PAUSE_MAX_NS (30 * NS_PER_SEC)
 #define RETRY_NS (500 * NS_PER_MS) /* the retry interval for a learner that is not ready */
 /* Every learner needs a moment to connect and catch up, so a shorter obstacle or absence is not logged. */
-#define QUIET_NS (3 * NS_PER_SEC)
+#define LOG_DELAY_NS (3 * NS_PER_SEC)
 #define LOG_REPEAT_NS (30 * NS_PER_SEC)
 
+/* The labels of the metric of automatic changes. */
 enum roster_action {
     ROSTER_BOOTSTRAP,
     ROSTER_JOIN,
@@ -53,9 +57,9 @@ struct absence {
     bool is_learner;
     bool is_replica;
     bool is_logged;
-    member_id witness; /* another member that reaches it, or RAFT_NONE */
-    mono_ns lost_at;   /* when the leader last reached it */
-    mono_ns since;     /* when any member last reached it */
+    member_id witness;       /* another member that reaches it, or RAFT_NONE */
+    mono_ns lost_at;         /* when the leader last reached it */
+    mono_ns unreached_since; /* when any member last reached it */
 };
 
 /* The last vote request of a member. */
@@ -64,11 +68,11 @@ struct campaign {
     mono_ns at;
 };
 
-/* The reason for which a learner is not promoted. */
+/* Rate-limits the log of why a learner is not promoted. */
 struct obstacle {
-    mono_ns last_at; /* A longer gap than QUIET_NS begins a new obstacle. */
+    mono_ns last_at; /* A longer gap than LOG_DELAY_NS begins a new obstacle. */
     mono_ns logged_at;
-    struct errbuf logged;
+    struct errbuf logged; /* the reason that was logged last */
 };
 
 struct roster {
@@ -77,17 +81,17 @@ struct roster {
     struct arena arena;
     Etcdserverpb__MemberPromoteRequest promote;
     Etcdserverpb__MemberRemoveRequest remove;
-    bool has_begun;
-    bool is_busy;
+    bool has_begun;  /* The work that follows the first publishing is done. */
+    bool is_busy;    /* `request` is in flight. */
     mono_ns next_at; /* the earliest time for the next change */
     mono_ns pause_ns;
     struct absence absences[RAFT_MEMBERS_MAX]; /* maintained only on the leader */
     size_t absence_count;
-    mono_ns noted_at;
-    mono_ns started_at;
+    mono_ns updated_at;                          /* the last call of note_absences() */
+    mono_ns started_at;                          /* the first call */
     struct campaign campaigns[RAFT_MEMBERS_MAX]; /* A new one replaces the oldest. */
     struct obstacle obstacle;
-    member_id announced; /* the learner whose promotion was logged last */
+    member_id logged_learner; /* the learner whose promotion was logged last */
     mono_ns refusal_logged_at;
     struct metric *actions[ROSTER_ACTION_COUNT];
     struct metric *refusals;
@@ -95,16 +99,18 @@ struct roster {
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
+/* Logs why a promotion is postponed, once that has lasted LOG_DELAY_NS. The same reason is repeated every
+ * LOG_REPEAT_NS. */
 static void note_obstacle(struct roster *roster, member_id id, const char *reason)
 {
     struct obstacle *obstacle = &roster->obstacle;
     mono_ns now = loop_now(roster->server->loop);
-    if (obstacle->last_at == 0 || now - obstacle->last_at > QUIET_NS) {
+    if (obstacle->last_at == 0 || now - obstacle->last_at > LOG_DELAY_NS) {
         *obstacle = (struct obstacle){.logged_at = now};
     }
     obstacle->last_at = now;
     bool is_new = strcmp(obstacle->logged.text, reason) != 0;
-    if (now - obstacle->logged_at >= (is_new ? QUIET_NS : LOG_REPEAT_NS)) {
+    if (now - obstacle->logged_at >= (is_new ? LOG_DELAY_NS : LOG_REPEAT_NS)) {
         LOG_WARN(&roster->server->log,
                  "postponing the automatic promotion of a learner to a voting member",
                  log_hex("member-id", id), log_str("reason", reason));
@@ -129,7 +135,7 @@ static void on_done(struct server_request *request)
     roster->next_at = loop_now(roster->server->loop) + roster->pause_ns;
 }
 
-static void change(struct roster *roster, enum request_kind kind, const void *message)
+static void submit_change(struct roster *roster, enum request_kind kind, const void *message)
 {
     arena_reset(&roster->arena);
     roster->is_busy = true;
@@ -145,40 +151,43 @@ static void change(struct roster *roster, enum request_kind kind, const void *me
 
 static void promote(struct roster *roster, member_id id)
 {
-    if (roster->announced != id) {
+    if (roster->logged_learner != id) {
         LOG_INFO(&roster->server->log, "promoting a learner that has caught up",
                  log_hex("member-id", id));
-        roster->announced = id;
+        roster->logged_learner = id;
     }
     roster->promote =
         (Etcdserverpb__MemberPromoteRequest)ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
     roster->promote.id = id;
-    change(roster, REQUEST_MEMBER_PROMOTE, &roster->promote);
+    submit_change(roster, REQUEST_MEMBER_PROMOTE, &roster->promote);
 }
 
 static void remove_dead(struct roster *roster, const struct absence *absence)
 {
-    mono_ns absent_ns = loop_now(roster->server->loop) - absence->since;
+    mono_ns absent_ns = loop_now(roster->server->loop) - absence->unreached_since;
     LOG_WARN(&roster->server->log,
              absence->is_learner ? "removing a learner that was unreachable for too long"
                                  : "removing a voter that was unreachable for too long",
              log_hex("member-id", absence->id), log_duration("away", (int64_t)absent_ns));
     roster->remove = (Etcdserverpb__MemberRemoveRequest)ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     roster->remove.id = absence->id;
-    change(roster, REQUEST_MEMBER_REMOVE, &roster->remove);
+    submit_change(roster, REQUEST_MEMBER_REMOVE, &roster->remove);
 }
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
+/* Records which member reaches the absent one, if any. Logs once if the absence lasts, and has a witness or is a
+ * learner's. */
 static void note_witness(struct roster *roster, struct absence *absence, member_id witness)
 {
     const struct server *server = roster->server;
     mono_ns now = loop_now(server->loop);
     absence->witness = witness;
-    absence->since = witness != RAFT_NONE ? now : absence->since;
+    absence->unreached_since = witness != RAFT_NONE ? now : absence->unreached_since;
     /* The others notice a dead member only when their streams time out. */
     mono_ns log_delay_ns =
-        QUIET_NS + (witness == RAFT_NONE ? 0 : 2 * (mono_ns)server->config->raft_read_timeout_ns);
+        LOG_DELAY_NS +
+        (witness == RAFT_NONE ? 0 : 2 * (mono_ns)server->config->raft_read_timeout_ns);
     if (absence->is_logged || absence->is_replica || now - absence->lost_at < log_delay_ns) {
         return;
     }
@@ -208,14 +217,14 @@ void roster_note_message(struct server *server, const struct raft_message *messa
     struct campaign *campaigns = server->tasks->roster->campaigns;
     struct campaign *slot = &campaigns[0];
     for (size_t i = 1; i < RAFT_MEMBERS_MAX && slot->id != message->from; i++) {
-        bool is_better = campaigns[i].id == message->from || campaigns[i].at < slot->at;
-        slot = is_better ? &campaigns[i] : slot;
+        bool is_better_slot = campaigns[i].id == message->from || campaigns[i].at < slot->at;
+        slot = is_better_slot ? &campaigns[i] : slot;
     }
     *slot = (struct campaign){.id = message->from, .at = loop_now(server->loop)};
 }
 
-/* A voter that the leader's messages do not reach sends no responses, but it campaigns at least once in two
- * election timeouts. */
+/* Returns true if the member has recently requested votes, and so is running. A voter that the leader's messages do
+ * not reach sends no responses, but it campaigns at least once in two election timeouts. */
 static bool is_campaigning(const struct server *server, member_id id)
 {
     const struct campaign *campaigns = server->tasks->roster->campaigns;
@@ -227,6 +236,7 @@ static bool is_campaigning(const struct server *server, member_id id)
     return false;
 }
 
+/* Returns true if this member has any direct sign that member `id` is running. */
 static bool is_heard(struct server *server, member_id id)
 {
     const struct raft *raft = node_raft(server->node);
@@ -254,7 +264,8 @@ static const struct absence *find_absence(const struct roster *roster, member_id
 /* Returns true if this process has been paused. Silence during a pause is no evidence against other members. */
 static bool has_been_paused(const struct roster *roster)
 {
-    return loop_now(roster->server->loop) - roster->noted_at > server__election_ns(roster->server);
+    return loop_now(roster->server->loop) - roster->updated_at >
+           server__election_ns(roster->server);
 }
 
 /* Brings the absences up to date, in the order of the members. */
@@ -265,8 +276,8 @@ static void note_absences(struct roster *roster)
     struct absence now[RAFT_MEMBERS_MAX] = {0};
     size_t count = 0;
     roster->absence_count = has_been_paused(roster) ? 0 : roster->absence_count;
-    roster->noted_at = loop_now(server->loop);
-    roster->started_at = roster->started_at == 0 ? roster->noted_at : roster->started_at;
+    roster->updated_at = loop_now(server->loop);
+    roster->started_at = roster->started_at == 0 ? roster->updated_at : roster->started_at;
     for (size_t i = 0; server->is_leader && i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
         const struct absence *known = find_absence(roster, member->id);
@@ -274,11 +285,11 @@ static void note_absences(struct roster *roster)
             continue;
         }
         const struct absence fresh = {
-            .id = member->id, .lost_at = roster->noted_at, .since = roster->noted_at};
+            .id = member->id, .lost_at = roster->updated_at, .unreached_since = roster->updated_at};
         now[count] = known != NULL ? *known : fresh;
         now[count].is_learner = member->is_learner;
         now[count].is_replica = member_is_replica(member);
-        note_witness(roster, &now[count++], links_witness(server, member->id));
+        note_witness(roster, &now[count++], links_find_reacher(server, member->id));
     }
     memcpy(roster->absences, now, count * sizeof(*now));
     roster->absence_count = count;
@@ -288,7 +299,8 @@ static bool is_dead(const struct roster *roster, const struct absence *absence)
 {
     int64_t timeout_ns = roster->server->config->dead_member_timeout_ns;
     mono_ns now = loop_now(roster->server->loop);
-    return timeout_ns > 0 && !absence->is_replica && now - absence->since >= (mono_ns)timeout_ns;
+    return timeout_ns > 0 && !absence->is_replica &&
+           now - absence->unreached_since >= (mono_ns)timeout_ns;
 }
 
 /* Returns the learner or voter that has been dead for longest, or NULL. */
@@ -298,7 +310,7 @@ static const struct absence *find_dead(const struct roster *roster, bool is_lear
     for (size_t i = 0; i < roster->absence_count; i++) {
         const struct absence *absence = &roster->absences[i];
         if (absence->is_learner == is_learner && is_dead(roster, absence) &&
-            (dead == NULL || absence->since < dead->since)) {
+            (dead == NULL || absence->unreached_since < dead->unreached_since)) {
             dead = absence;
         }
     }
@@ -307,9 +319,10 @@ static const struct absence *find_dead(const struct roster *roster, bool is_lear
 
 /* ---- removals -------------------------------------------------------------------------------- */
 
-/* A leader that has just been elected has heard nobody yet, and one that is cut off hears nobody either. So the
- * member's silence counts only after two election timeouts of leadership, and while a quorum responds. After
- * this process has restarted, the member may connect again only when its old streams time out. */
+/* Fails unless the leader is sure that member `id` is down. Its silence counts only after two election timeouts of
+ * leadership and while a quorum responds, because a new or isolated leader hears nobody. After a restart of this
+ * process it also waits for the read timeout, because the member may connect again only when its old streams time
+ * out. */
 static FALLIBLE check_removal(const struct roster *roster, member_id id, struct errbuf *why)
 {
     struct server *server = roster->server;
@@ -338,10 +351,11 @@ static FALLIBLE check_removal(const struct roster *roster, member_id id, struct 
     return ERR_OK;
 }
 
-enum status roster_judge_removal(struct server *server, struct server_request *request,
+enum status roster_check_removal(struct server *server, struct server_request *request,
                                  member_id id)
 {
     struct roster *roster = server->tasks->roster;
+    /* A follower decides only in place of a leader that lacks this check. */
     bool decides = server->is_leader || request->has_old_leader;
     mono_ns now = loop_now(server->loop);
     struct errbuf why;
@@ -355,6 +369,7 @@ enum status roster_judge_removal(struct server *server, struct server_request *r
     if (member_set_find(server->machine->members, id) == NULL) {
         return STATUS_MEMBER_NOT_FOUND;
     }
+    /* A request that is not this module's own comes from a joining host. */
     if (request != &roster->request && !server->config->join_replace) {
         err = errf(&why, ERR_AGAIN, "member %" PRIx64 " runs with --join-replace=false",
                    server->machine->member_id);
@@ -412,7 +427,8 @@ static bool is_common_client_url(const struct member_set *members, const char *u
     return true;
 }
 
-/* A learner may have the identity of a dead voter, which it is about to replace. */
+/* Fails if the learner has the name or a client URL of a voter. A dead voter is exempt, because the learner is about
+ * to replace it. */
 static FALLIBLE check_identity(const struct roster *roster, const struct member *learner,
                                struct errbuf *why)
 {
@@ -452,8 +468,8 @@ bool roster_allows_promotion(struct server *server, const struct member *learner
 
 /* Makes the checks that an upstream leader omits: identity and links. The learner cannot distinguish a dead voter
  * from one that only it does not reach, so it needs streams with all of them. */
-static FALLIBLE check_for_leader(const struct roster *roster, const struct member *self,
-                                 struct errbuf *why)
+static FALLIBLE check_in_place_of_leader(const struct roster *roster, const struct member *self,
+                                         struct errbuf *why)
 {
     const struct server *server = roster->server;
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
@@ -473,21 +489,23 @@ static FALLIBLE check_for_leader(const struct roster *roster, const struct membe
 static void promote_self(struct roster *roster, const struct member *self)
 {
     struct errbuf why;
-    if (check_for_leader(roster, self, &why) == ERR_OK) {
+    if (check_in_place_of_leader(roster, self, &why) == ERR_OK) {
         promote(roster, self->id);
     } else {
         note_obstacle(roster, self->id, why.text);
     }
 }
 
-static void lead(struct roster *roster)
+/* On the leader: starts at most one change. It removes a dead voter if there are more voters than --cluster-size, or
+ * else a dead learner, or else promotes a learner. */
+static void start_leader_change(struct roster *roster)
 {
     struct server *server = roster->server;
     const struct member_set *members = server->machine->members;
     const struct absence *dead = find_dead(roster, false);
-    bool has_surplus =
+    bool has_extra_voter =
         dead != NULL && server->machine->conf_state.voters.count > server->config->cluster_size;
-    const struct absence *removed = has_surplus ? dead : find_dead(roster, true);
+    const struct absence *removed = has_extra_voter ? dead : find_dead(roster, true);
     if (removed != NULL) {
         struct errbuf why;
         if (server__has_quorum_without(server, removed->id) &&
@@ -514,8 +532,8 @@ void server_join_settings(const struct server *server, struct Etcdcpb__JoinSetti
     join_match_settings(server->config, out);
 }
 
-/* A member that was first started alone stays alone, whatever --initial-cluster says later. Started so on each
- * host, members serve clients and share no data, which nobody notices. */
+/* Logs an error if --initial-cluster names several members, but this cluster has one. A member that was first
+ * started alone stays alone; if that happens on each host, they all serve clients and share no data. */
 static void warn_if_alone(const struct server *server)
 {
     struct arena arena;
@@ -535,7 +553,8 @@ static void warn_if_alone(const struct server *server)
     arena_fini(&arena);
 }
 
-static bool wants_vote(const struct server *server)
+/* Returns true if --join or `etcdutl recover` has added this member, which then requests its own promotion. */
+static bool promotes_itself(const struct server *server)
 {
     const struct joined *joined = server->options.joined;
     return server->config->join.count > 0 || (joined != NULL && joined->is_recorded);
@@ -561,8 +580,8 @@ static void tick(struct server *server)
         return;
     }
     if (server->is_leader) {
-        lead(roster);
-    } else if (self->is_learner && !member_is_replica(self) && wants_vote(server) &&
+        start_leader_change(roster);
+    } else if (self->is_learner && !member_is_replica(self) && promotes_itself(server) &&
                server->has_published && !server__is_replacing(server)) {
         /* The member has applied its own publish entry, so it has caught up. */
         promote_self(roster, self);

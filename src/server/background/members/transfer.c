@@ -1,5 +1,9 @@
 /* Leadership transfers: on request (MoveLeader), before the leader stops, when its disk stalls, or because of
- * priorities (priority.c). */
+ * priorities (priority.c).
+ *
+ * At each tick, the leader hands over if it may not lead, or if one of three trackers finds that its disk holds the
+ * cluster back: track_outpaced() for a hung WAL, track_backlog() for a slow WAL, and track_database() for a hung
+ * commit. */
 #include "server/background/tasks.h"
 
 #include "base/planted.h"
@@ -11,7 +15,7 @@
 
 struct transfers {
     struct server *server;
-    bool was_hanging; /* The WAL was stalled at the last tick. */
+    bool was_wal_stalled; /* The WAL was stalled at the last tick. */
     /* Since when a majority has stored entries after `stable`, this member's last durable index, or 0. */
     mono_ns outpaced_since;
     raft_index stable;
@@ -23,6 +27,7 @@ struct transfers {
     mono_ns began;
     mono_ns successor_since; /* when a new leader became known, or 0 */
     bool has_led;            /* This member led other members when the stop began. */
+    /* The callback of server_hand_over(); NULL until that is called. */
     void (*done)(void *ctx);
     void *ctx;
 };
@@ -126,14 +131,16 @@ static bool track_outpaced(struct server *server)
 static bool track_backlog(struct server *server)
 {
     struct transfers *transfers = server->tasks->transfers;
+    /* node_storable() is UINT64_MAX unless entries were applied before they were durable. */
     transfers->ahead_ticks =
         node_storable(server->node) == UINT64_MAX ? 0 : transfers->ahead_ticks + 1;
     return transfers->ahead_ticks >= server->config->election_ticks &&
            node_backlog_bytes(server->node) >= node_backlog_bytes_max(server->node) / 4 * 3;
 }
 
-/* With --wal-dir, the database's disk can hang alone, and the leader would stop the cluster once its pending set is full.
- * Returns true for a stall that began in this member's leadership, so that leadership does not circle if all disks hang. */
+/* Logs a stalled database commit. Returns true if the stall began in this member's leadership, so that leadership
+ * does not circle if all disks hang, and uncommitted rows fill half of their limit. With --wal-dir the database's
+ * disk can hang alone, and the leader would stop the cluster at that limit. */
 static bool track_database(struct server *server)
 {
     struct transfers *transfers = server->tasks->transfers;
@@ -142,7 +149,7 @@ static bool track_database(struct server *server)
     uint64_t allowed_ns =
         (uint64_t)config_request_timeout_ns(server->config) + bytes * COMMIT_NS_PER_BYTE;
     bool is_stalled =
-        began != 0 && loop_now(server->loop) > began + allowed_ns && !transfers->was_hanging;
+        began != 0 && loop_now(server->loop) > began + allowed_ns && !transfers->was_wal_stalled;
     if (is_stalled && !transfers->was_database_stalled) {
         LOG_WARN(&server->log,
                  "the disk is stalled: a commit of the database has taken longer than the request "
@@ -158,14 +165,14 @@ static bool track_database(struct server *server)
 static void tick(struct server *server)
 {
     bool is_outpaced = track_outpaced(server);
-    uint64_t hangs_ns = server_log_hangs_ns(server);
-    if ((hangs_ns > 0) != server->tasks->transfers->was_hanging) {
-        server->tasks->transfers->was_hanging = hangs_ns > 0;
-        if (hangs_ns > 0) {
+    uint64_t stalled_ns = server_log_hangs_ns(server);
+    if ((stalled_ns > 0) != server->tasks->transfers->was_wal_stalled) {
+        server->tasks->transfers->was_wal_stalled = stalled_ns > 0;
+        if (stalled_ns > 0) {
             LOG_WARN(&server->log,
                      "the disk is stalled: a WAL write has taken longer than the election timeout; "
                      "this member avoids leadership until the write completes",
-                     log_duration("took", (int64_t)hangs_ns),
+                     log_duration("took", (int64_t)stalled_ns),
                      log_str("path", config_wal_dir(server->config)));
         } else {
             LOG_INFO(&server->log, "WAL writes have resumed",
@@ -174,7 +181,7 @@ static void tick(struct server *server)
     }
     bool is_database_stalled = track_database(server);
     if (track_backlog(server) || is_database_stalled ||
-        (hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
+        (stalled_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
         !member_status_may(server, MAY_LEAD)) {
         server__yield(server);
     }
@@ -186,7 +193,8 @@ static void tick(struct server *server)
  * new leader yet forward to it. */
 #define LINGER_TICKS 3
 
-static bool has_handed_over(struct server *server)
+/* Returns true once another member has led for LINGER_TICKS. Records and logs when it first sees that leader. */
+static bool track_successor(struct server *server)
 {
     struct transfers *transfers = server->tasks->transfers;
     mono_ns now = loop_now(server->loop);
@@ -202,8 +210,9 @@ static bool has_handed_over(struct server *server)
 }
 
 /* Drives the transfer before a stop, several times per tick. If Raft abandons it after an election timeout, or the
- * connections to the target break, it starts again with the best successor at that time. */
-static void on_hand_over(struct timer *timer)
+ * connections to the target break, it starts again with the best successor at that time. It calls done() at once if
+ * this member did not lead or reaches no successor, and otherwise after the request timeout at the latest. */
+static void on_hand_over_timer(struct timer *timer)
 {
     struct transfers *transfers = CONTAINER_OF(timer, struct transfers, timer);
     struct server *server = transfers->server;
@@ -212,7 +221,7 @@ static void on_hand_over(struct timer *timer)
     mono_ns timeout_ns = (mono_ns)config_request_timeout_ns(server->config);
     bool is_over = !transfers->has_led || !server__has_active_peer(server) ||
                    now - transfers->began >= timeout_ns;
-    is_over = is_over || has_handed_over(server);
+    is_over = is_over || track_successor(server);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     bool has_target =
@@ -255,7 +264,7 @@ static void load(struct server *server)
 {
     server->tasks->transfers = BACKGROUND_NEW(server, struct transfers);
     server->tasks->transfers->server = server;
-    timer_init(&server->tasks->transfers->timer, on_hand_over);
+    timer_init(&server->tasks->transfers->timer, on_hand_over_timer);
 }
 
 const struct background_task transfer_task = {

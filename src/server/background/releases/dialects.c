@@ -1,4 +1,6 @@
-/* Chooses the dialects (state/dialect.h) from the releases that the other members run.
+/* Chooses the dialects (state/dialect.h) from the releases that the other members run. There are two: `own` for this
+ * member's proposals, and `unstated` for the entries up to `unstated_until` that do not state theirs, as upstream's
+ * never do. `unstated_until` is UINT64_MAX while this member follows upstream.
  *
  * While some run upstream etcd, all entries get the dialect of the oldest of them. That ends when every member has
  * connected as etcd.c, and a read index has shown that this member has upstream's last entries. Later entries that
@@ -50,6 +52,7 @@ static bool set_dialects(struct server *server, struct dialects dialects)
     return true;
 }
 
+/* Adopts the dialect of a connected upstream member. */
 static void follow_upstream(struct server *server, struct peer_release release)
 {
     if (set_dialects(server, dialects_beside_upstream(
@@ -70,25 +73,28 @@ static struct version recorded_version(const struct server *server)
     return version_read(slice_str(text), &recorded) == ERR_OK ? recorded : v3_4;
 }
 
-static void follow_absent(struct server *server, dialect_flags dialect, const char *evidence)
+/* Adopts the dialect of an upstream member that is not connected, and is known only from `evidence`. */
+static void follow_absent_upstream(struct server *server, dialect_flags dialect,
+                                   const char *evidence)
 {
     (void)set_dialects(server, dialects_beside_upstream(dialect));
     LOG_INFO(&server->log, "applying entries by the rules of the upstream members",
              log_str("evidence", evidence));
 }
 
+/* Adopts an upstream dialect if a member is known to run upstream etcd, or if the cluster version suggests it. */
 static void follow_peers(struct server *server, const struct cluster_releases *all)
 {
     const struct machine *machine = server->machine;
     struct version recorded = recorded_version(server);
-    /* The replay of the WAL passes through old cluster versions. */
+    /* Trust the recorded version only after the replay of the WAL, which passes through old ones. */
     bool records_upstream =
         version_cmp(recorded, v3_4) > 0 && machine->applied >= machine->replay_end;
     if (all->has_upstream) {
         follow_upstream(server, all->oldest);
     } else if (!dialects_follow_upstream(server) && all->may_have_upstream && records_upstream) {
-        follow_absent(server, dialect_of_upstream(recorded, DIALECT_PATCH_LATEST),
-                      "the cluster version");
+        follow_absent_upstream(server, dialect_of_upstream(recorded, DIALECT_PATCH_LATEST),
+                               "the cluster version");
     }
 }
 
@@ -107,7 +113,8 @@ uint32_t dialects_report_upstream(void *ctx)
     return dialects_follow_upstream(server) ? server->machine->dialects.own : DIALECT_NATIVE;
 }
 
-/* Members notice the end of a migration at different times, so one that has seen it ignores late reports. */
+/* Adopts the dialect that a peer follows. Members notice the end of a migration at different times, so one that has
+ * seen it ignores late reports. */
 void dialects_on_upstream_report(void *ctx, uint32_t dialect)
 {
     struct server *server = ctx;
@@ -116,13 +123,16 @@ void dialects_on_upstream_report(void *ctx, uint32_t dialect)
     if (server->is_stopping || dialects_follow_upstream(server) || has_seen_end) {
         return;
     }
-    follow_absent(server, (dialect & DIALECT_ALL) | DIALECT_UPSTREAM, "the report of a peer");
+    follow_absent_upstream(server, (dialect & DIALECT_ALL) | DIALECT_UPSTREAM,
+                           "the report of a peer");
 }
 
 bool dialects_may_have_3_7(const struct server *server)
 {
     dialect_flags own = server->machine->dialects.own;
     struct cluster_releases all = cluster_releases_of(server);
+    /* The signs are an upstream dialect without the older releases' DIALECT_TREE_BY_KEY, a connected member of 3.7,
+     * or an unidentified member in a cluster of at least 3.6. */
     return (own & (DIALECT_UPSTREAM | DIALECT_TREE_BY_KEY)) == DIALECT_UPSTREAM ||
            version_cmp(all.newest.version, (struct version){3, 7}) >= 0 ||
            (all.has_unidentified &&
@@ -134,7 +144,8 @@ bool dialects_pause_apply(const struct server *server)
     return !state_file_is_idle(server->tasks->dialect_choice->file);
 }
 
-/* Truncates the beginning of the Raft log, so that this member sends every new member a snapshot instead of entries. */
+/* Forces a snapshot, by setting `exempt_index`, if the Raft log still begins at entry 1. A new member then gets that
+ * snapshot, instead of entries whose dialect it cannot know. */
 static void prevent_replay(struct server *server)
 {
     raft_term term;
@@ -145,7 +156,8 @@ static void prevent_replay(struct server *server)
     }
 }
 
-/* After a failure, the next tick reads again. */
+/* Returns to the native dialect after the linearizable read has succeeded. After a failure, the next tick reads
+ * again. */
 static void on_caught_up_with_upstream(struct server_request *request)
 {
     struct dialect_choice *choice = CONTAINER_OF(request, struct dialect_choice, read);
@@ -178,9 +190,11 @@ static void dialects_tick(struct server *server)
         return; /* The member still replays old entries, under an old membership. */
     }
     bool is_mixed = dialects_follow_upstream(server);
+    /* With authentication, the outcome of an entry depends on its dialect. */
     if (machine->has_unstated_auth || (is_mixed && auth_is_enabled(machine->auth))) {
         prevent_replay(server);
     }
+    /* The last upstream member is gone. Any linearizable read will do to catch up with its entries. */
     if (dialects_follow_upstream(server) && !all.may_have_upstream && !choice->is_reading) {
         choice->is_reading = true;
         choice->read = (struct server_request){

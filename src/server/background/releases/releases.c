@@ -1,3 +1,13 @@
+/* Keeps this member from proposing or sending an entry that another member's release cannot apply; releases.h has the
+ * rules. Each entry has a form (state/entry_form.h), which these releases apply:
+ *
+ *   ENTRY_PORTABLE      all
+ *   ENTRY_V3_METADATA   3.5 and later
+ *   ENTRY_V2_METADATA   up to 3.6
+ *   ENTRY_V2_DATA       up to 3.5
+ *
+ * cluster_releases_of() summarizes the releases of the peers. For a member that is down, the recorded cluster version
+ * serves as a lower bound. A "trial learner" is an etcd.c learner in a cluster with upstream members. */
 #include "server/background/releases/releases.h"
 
 #include "codec/proto/pb.h"
@@ -30,7 +40,8 @@ bool releases_accept(const struct server *server, enum entry_form form)
     struct cluster_releases all = cluster_releases_of(server);
     uint32_t recorded = recorded_minor(server);
     if (form == ENTRY_V3_METADATA) {
-        /* A downgrade in progress has begun with such an entry. */
+        /* No known member is older than 3.5, and none can be: all are identified, or the cluster version or a
+         * downgrade in progress, which began with such an entry, rules it out. */
         return (!all.has_upstream || version_cmp(all.oldest.version, v3_5) >= 0) &&
                (all.is_complete || recorded >= 5 || server->machine->downgrade.major != 0);
     }
@@ -39,12 +50,13 @@ bool releases_accept(const struct server *server, enum entry_form form)
     if (form == ENTRY_V2_DATA) {
         return allows_v2;
     }
-    /* A member publishes before it has caught up. Its member list and recorded version may be outdated then, but its
-     * leader's report of upstream members is not. */
+    /* ENTRY_V2_METADATA. Also consult the dialect: a member publishes before it has caught up, when its member list
+     * and recorded version may be outdated, but its leader's report of upstream members is not. */
     return allows_v2 && all.is_complete && !dialects_may_have_3_7(server);
 }
 
-static enum entry_form if_accepted(const struct server *server, bool is_v3)
+/* Returns the v3 or the v2 form of metadata if all members accept it, and otherwise the portable form. */
+static enum entry_form metadata_form_or_portable(const struct server *server, bool is_v3)
 {
     enum entry_form form = is_v3 ? ENTRY_V3_METADATA : ENTRY_V2_METADATA;
     return releases_accept(server, form) ? form : ENTRY_PORTABLE;
@@ -53,11 +65,13 @@ static enum entry_form if_accepted(const struct server *server, bool is_v3)
 enum entry_form releases_metadata_form(const struct server *server)
 {
     struct cluster_releases all = cluster_releases_of(server);
-    return all.has_upstream ? if_accepted(server, version_cmp(all.newest.version, v3_6) >= 0)
-                            : ENTRY_PORTABLE;
+    return all.has_upstream
+               ? metadata_form_or_portable(server, version_cmp(all.newest.version, v3_6) >= 0)
+               : ENTRY_PORTABLE;
 }
 
-/* A running member identifies itself when it dials, and upstream dials every 100 ms. */
+/* Waits up to half an election timeout for unidentified members. That is enough, because a running member identifies
+ * itself when it dials, and upstream dials every 100 ms. */
 bool releases_are_pending(const struct server *server)
 {
     bool may_be_mixed = leader_family(server) == PEER_UNIDENTIFIED ||
@@ -67,7 +81,7 @@ bool releases_are_pending(const struct server *server)
            loop_now(server->loop) - server->leader_since < server__election_ns(server) / 2;
 }
 
-bool releases_is_on_trial(const struct server *server)
+bool releases_is_trial_learner(const struct server *server)
 {
     return server_is_learner(server) && server->config->join.count == 0 &&
            cluster_releases_of(server).has_upstream;
@@ -87,7 +101,8 @@ static bool raises_nospace(struct slice entry)
     return raises;
 }
 
-/* Upstream's learner publishes its attributes, serves the v2 API, and raises NOSPACE at its quota. */
+/* Returns true if an upstream learner could propose this entry: it publishes its attributes, serves the v2 API, and
+ * raises NOSPACE at its quota. */
 static bool suits_learner(struct slice entry)
 {
     return entry_field(entry, request_type(REQUEST_ATTRIBUTES_SET)->field).data != NULL ||
@@ -102,7 +117,7 @@ bool releases_permit(void *ctx, struct slice entry)
                  "dropped a proposal that the release of another member may be unable to apply");
         return false;
     }
-    if (releases_is_on_trial(server) && !suits_learner(entry)) {
+    if (releases_is_trial_learner(server) && !suits_learner(entry)) {
         LOG_WARN(&server->log,
                  "dropped a proposal, because this member is a learner among upstream members");
         return false;
@@ -110,6 +125,7 @@ bool releases_permit(void *ctx, struct slice entry)
     return true;
 }
 
+/* Returns true if a member of that release would exit on applying the entry. */
 static bool would_exit(struct peer_release release, const struct raft_entry *entry)
 {
     return entry->type == RAFT_ENTRY_NORMAL &&

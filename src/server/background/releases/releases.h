@@ -40,7 +40,7 @@ void server__downgrade(struct server *server, struct server_request *request);
 /* What this member may propose, given the releases of the other members.
  *
  *   1. An entry has a form that every member applies (state/entry_form.h).
- *   2. A learner on trial among upstream members proposes only what upstream's learner would.
+ *   2. A learner among upstream members (a "trial learner") proposes only what upstream's learner would.
  *
  * The proposer enforces both for every normal entry of this member. Callers check beforehand only to choose a form,
  * or to give a client the reason.
@@ -58,7 +58,7 @@ enum entry_form releases_metadata_form(const struct server *server);
 bool releases_are_pending(const struct server *server);
 /* Returns true if this member is a learner, and another member runs upstream etcd. With --join it is about to vote
  * instead, and serves logins meanwhile. */
-bool releases_is_on_trial(const struct server *server);
+bool releases_is_trial_learner(const struct server *server);
 /* Returns true if the message has an entry on which its receiver would exit. The entry is then dropped from the Raft
  * log, so that Raft sends a snapshot instead. */
 bool releases_withhold(struct server *server, const struct raft_message *message);

@@ -34,14 +34,16 @@
 struct versions {
     struct server *server;
     char reported[VERSION_TEXT]; /* "" while undecided */
-    char stored[VERSION_TEXT];   /* replaces `reported` in a restored cluster; "" in a new one */
-    struct version downgrade;    /* the target as of the last version entry */
-    struct version recorded;     /* as of the last version entry */
-    raft_index since; /* A snapshot at or after this index makes this member ready to downgrade. */
-    bool is_ready;
-    raft_term term; /* in which this member began to lead */
+    /* the version in a restored database, used while `reported` is "" */
+    char stored[VERSION_TEXT];
+    struct version downgrade; /* the target as of the last version entry */
+    struct version recorded;  /* as of the last version entry */
+    /* A snapshot at or after this index makes this member ready to downgrade. */
+    raft_index snapshot_needed_at;
+    bool is_ready_to_downgrade; /* That snapshot is on disk. */
+    raft_term term;             /* in which this member began to lead */
     mono_ns leads_since;
-    mono_ns proposed_at;
+    mono_ns proposed_at; /* of a version entry that is not applied yet; 0: none */
 };
 
 static struct version version_of(const char *text)
@@ -145,8 +147,8 @@ const char *server_cluster_version(const struct server *server)
 
 const char *server_storage_version(const struct server *server)
 {
-    return server->tasks->versions->is_ready ? server->tasks->versions->reported
-                                             : CONFIG_PEER_VERSION;
+    return server->tasks->versions->is_ready_to_downgrade ? server->tasks->versions->reported
+                                                          : CONFIG_PEER_VERSION;
 }
 
 struct version server_downgrade(const struct server *server)
@@ -186,26 +188,30 @@ void versions_bootstrap(struct versions *versions)
 }
 
 /* Returns the version that the leader should record, or zero for no change. */
-static struct version decide(const struct versions *versions, struct version recorded)
+static struct version version_to_record(const struct versions *versions, struct version recorded)
 {
     static const struct version none = {0};
     const struct server *server = versions->server;
     struct version target = server->machine->downgrade;
-    struct version files = version_of(SERVER_FILES_VERSION);
+    struct version files_version = version_of(SERVER_FILES_VERSION);
     struct cluster_releases all = cluster_releases_of(server);
     struct version common = common_version(server, &all);
+    /* All members run etcd.c. */
     if (!all.has_unidentified && !all.has_upstream) {
-        return version_cmp(recorded, files) == 0 ? none : files;
+        return version_cmp(recorded, files_version) == 0 ? none : files_version;
     }
+    /* A mixed cluster: raise the version to the common one, and lower it only for a downgrade. */
     if (!all.has_unidentified) {
         bool is_above = is_set(target) && version_cmp(recorded, target) > 0;
         return is_above || version_cmp(common, recorded) > 0 ? common : none;
     }
-    bool is_late = loop_now(server->loop) - versions->leads_since >= DECISION_TIMEOUT_NS;
-    return !is_set(target) && is_late && !is_set(recorded) ? VERSION_MIN : none;
+    /* A member is not connected: only a new cluster gets a version, after a wait. */
+    bool has_timed_out = loop_now(server->loop) - versions->leads_since >= DECISION_TIMEOUT_NS;
+    return !is_set(target) && has_timed_out && !is_set(recorded) ? VERSION_MIN : none;
 }
 
-/* Only a downgrade from 3.8 can end with members of etcd.c. An upstream leader ends the others. */
+/* Returns true if the downgrade's target is this release's version, and no member is newer. Only a downgrade from
+ * 3.8 can end that way; an upstream leader ends the others. */
 static bool is_downgrade_complete(const struct server *server)
 {
     struct version own = version_of(CONFIG_ETCD_VERSION);
@@ -242,7 +248,7 @@ static void tick(struct server *server)
     if (versions->proposed_at != 0 && now - versions->proposed_at < DECISION_TIMEOUT_NS) {
         return;
     }
-    struct version wanted = decide(versions, recorded_of(server));
+    struct version wanted = version_to_record(versions, recorded_of(server));
     if (is_set(wanted)) {
         propose(server, wanted);
     } else if (is_downgrade_complete(server)) {
@@ -252,6 +258,8 @@ static void tick(struct server *server)
 
 /* ---- downgrades ------------------------------------------------------------------------------ */
 
+/* Handles an applied entry that sets the cluster version or a downgrade. If it lowers the version or changes a
+ * downgrade, forces a snapshot, so that an older release need not replay the entries before it. */
 void server__versions_applied(void *ctx, bool is_new)
 {
     struct server *server = ctx;
@@ -262,8 +270,8 @@ void server__versions_applied(void *ctx, bool is_new)
     bool is_lowered = version_cmp(recorded, versions->recorded) < 0;
     update_reported(versions);
     if (is_lowered || (is_new && (is_set(target) || is_set(versions->downgrade)))) {
-        versions->is_ready = false;
-        versions->since = server->machine->applied + 1; /* the entry being applied */
+        versions->is_ready_to_downgrade = false;
+        versions->snapshot_needed_at = server->machine->applied + 1; /* the entry being applied */
         snapshotter_force(server->tasks->snapshotter);
     }
     versions->downgrade = target;
@@ -271,19 +279,21 @@ void server__versions_applied(void *ctx, bool is_new)
     versions->proposed_at = 0;
 }
 
+/* Logs that the data directory suits an older release, once a snapshot covers the entry at `snapshot_needed_at`. */
 void versions_saved(struct versions *versions, raft_index index)
 {
     struct server *server = versions->server;
     struct version target = server->machine->downgrade;
     char text[VERSION_TEXT];
-    if (!is_set(target) && versions->since > 0 && index >= versions->since &&
+    if (!is_set(target) && versions->snapshot_needed_at > 0 &&
+        index >= versions->snapshot_needed_at &&
         version_cmp(recorded_of(server), version_of(SERVER_FILES_VERSION)) == 0) {
-        versions->since = 0;
+        versions->snapshot_needed_at = 0;
         LOG_INFO(&server->log, "the data directory now records version 3.4");
     }
-    if (is_set(target) && !versions->is_ready && index >= versions->since &&
-        version_cmp(recorded_of(server), target) <= 0) {
-        versions->is_ready = true;
+    if (is_set(target) && !versions->is_ready_to_downgrade &&
+        index >= versions->snapshot_needed_at && version_cmp(recorded_of(server), target) <= 0) {
+        versions->is_ready_to_downgrade = true;
         version_write(target, text);
         LOG_INFO(&server->log, "The server is ready to downgrade", log_str("target-version", text),
                  log_str("server-version", CONFIG_ETCD_VERSION));
@@ -293,7 +303,8 @@ void versions_saved(struct versions *versions, raft_index index)
 /* Returns true if `target` is a valid downgrade target. Compatibility: upstream allows only the previous minor
  * version. Without upstream members, any version down to 3.5, the first with downgrades, is valid too: nothing is
  * recorded that 3.5 could not read. */
-static bool is_target(const struct server *server, struct version current, struct version target)
+static bool is_valid_target(const struct server *server, struct version current,
+                            struct version target)
 {
     static const struct version first = {3, 5};
     bool is_below = target.major == current.major && target.minor < current.minor;
@@ -306,17 +317,17 @@ static bool is_target(const struct server *server, struct version current, struc
 static enum status check_downgrade(const struct server *server, struct version target)
 {
     struct version current = version_of(server->tasks->versions->reported);
-    struct version files = version_of(SERVER_FILES_VERSION);
+    struct version files_version = version_of(SERVER_FILES_VERSION);
     if (member_set_replica_count(server->machine->members) > 0) {
         return STATUS_DOWNGRADE_WITH_REPLICAS;
     }
     /* etcd 3.4 exits on a downgrade entry. A member that has not announced its version could run 3.4, unless the
      * cluster has recorded a higher one. */
     if (!is_set(current) || (cluster_releases_of(server).has_unidentified &&
-                             version_cmp(recorded_of(server), files) <= 0)) {
+                             version_cmp(recorded_of(server), files_version) <= 0)) {
         return STATUS_VERSION_UNKNOWN;
     }
-    if (!is_target(server, current, target) || version_cmp(target, files) < 0) {
+    if (!is_valid_target(server, current, target) || version_cmp(target, files_version) < 0) {
         return STATUS_DOWNGRADE_BAD_TARGET;
     }
     return is_set(server->machine->downgrade) ? STATUS_DOWNGRADE_IN_PROGRESS : STATUS_OK;

@@ -12,7 +12,22 @@
  *
  * A crash before step 3 leaves files that are never used. A crash between steps 3 and 4 leaves a database that the
  * next start moves into place (boot_storage.c). The files of snapshots that Raft has rejected are purged with the
- * old ones (snapshots.c). */
+ * old ones (snapshots.c).
+ *
+ * This member's old database may hold writes that the received one lacks. The first matching row decides its fate.
+ * "Fence" is --on-inconsistency=fence. The relation is the result of replaced_database_compare(): the received database
+ * continues the old one, has diverged from it, or shares no revision with it ("unknown"). A member's verdict is the
+ * stored result of its last comparison with the others (member/standing).
+ *
+ *   State of this member                                        Relation   Old database
+ *   fence, and a comparison has found that its data differs     any        stays; the member exits
+ *   fence, and its data is just restored or its verdict lost    diverged   stays; the member exits
+ *   any                                                         diverged   kept as db.replaced-*, then replaced
+ *   a difference from the leader is known or suspected          any        kept as db.replaced-*, then replaced
+ *   its data is not yet known to come from this cluster         unknown    kept as db.replaced-*, then replaced
+ *   any                                                         any        replaced
+ *
+ * server__schedule_snapshot_save() applies the first row, and keep_if_diverged() the others. */
 #include "server/background/tasks.h"
 
 #include "base/failpoint.h"
@@ -30,12 +45,13 @@
 struct installer {
     struct server *server;
     struct snapshot_install install;
-    const struct raft_snapshot *wanted; /* borrowed while step 2 waits for the commit */
-    bool is_recorded;                   /* step 4 is due */
+    /* Borrowed while step 2 waits for the commit; otherwise NULL. */
+    const struct raft_snapshot *pending_snapshot;
+    bool is_in_wal; /* Step 3 is done, so step 4 is due. */
     mono_ns began;
     struct job save_job;
     struct snap snap;
-    enum err save_err;
+    enum err save_err; /* of writing the .snap file */
     struct metric *kept_total;
     struct metric *in_progress;
 };
@@ -59,19 +75,21 @@ void snapshot_install_begin(struct snapshot_install *install, struct server *ser
         .state = {.index = snapshot->index,
                   .term = snapshot->term,
                   .conf_state = snapshot->conf_state},
-        .own_backend = server->machine->backend,
-        .own = backend_snapshot_begin(server->machine->backend),
-        .is_doubted = comparison_has_doubt(server) || forks_has_crossed(server),
-        .needs_proof =
-            forks_data_origin(server) != ORIGIN_CLUSTER || comparison_doubt(server) != DOUBT_NONE,
-        .is_protected = (forks_data_origin(server) == ORIGIN_RESTORE ||
-                         member_status_state(server).data == DATA_UNVERIFIED) &&
-                        server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
+        .old_backend = server->machine->backend,
+        .old_tx = backend_snapshot_begin(server->machine->backend),
+        .suspects_difference =
+            comparison_suspects_difference(server) || forks_followed_conflicting_leader(server),
+        .has_unverified_origin = forks_data_origin(server) != ORIGIN_CLUSTER ||
+                                 comparison_get_status(server) != COMPARISON_NOT_NEEDED,
+        .refuses_if_diverged = (forks_data_origin(server) == ORIGIN_RESTORE ||
+                                member_status_state(server).data == DATA_UNVERIFIED) &&
+                               server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
         .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
     };
 }
 
-/* Lets the member start with a database that is ahead of its snapshot, and so of the WAL. */
+/* Records the received database's index on disk if it is beyond the snapshot's. Otherwise the next start would
+ * reject a database that is ahead of the WAL. */
 static FALLIBLE record_if_ahead(const struct machine_snapshot *state, const struct server *server,
                                 struct errbuf *why)
 {
@@ -85,19 +103,20 @@ static FALLIBLE record_if_ahead(const struct machine_snapshot *state, const stru
                                 why);
 }
 
-/* An ordinary snapshot is a later state of this database, which then need not be kept. */
+/* Compares the old database with the received one, and then refuses the installation, keeps the old database under a
+ * second name, or does neither: see the table above. */
 static FALLIBLE keep_if_diverged(struct snapshot_install *install, const struct server *server)
 {
     struct bolt_tx *received = bolt_read_begin(install->state.file);
-    enum database_relation relation = replaced_database_compare(install->own, received);
-    install->is_unconfirmed = !backend_snapshot_has_digest(received);
+    enum database_relation relation = replaced_database_compare(install->old_tx, received);
+    install->received_lacks_digest = !backend_snapshot_has_digest(received);
     bolt_read_end(&received);
-    if (relation == DATABASE_DIVERGED && install->is_protected) {
+    if (relation == DATABASE_DIVERGED && install->refuses_if_diverged) {
         install->is_refused = true;
         return errf(&install->why, ERR_EXISTS, "the data differs from the leader's");
     }
-    bool may_have_diverged = install->is_doubted || relation == DATABASE_DIVERGED ||
-                             (relation == DATABASE_UNKNOWN && install->needs_proof);
+    bool may_have_diverged = install->suspects_difference || relation == DATABASE_DIVERGED ||
+                             (relation == DATABASE_UNKNOWN && install->has_unverified_origin);
     if (!may_have_diverged || PLANTED(replaced_not_kept)) {
         return ERR_OK;
     }
@@ -105,10 +124,11 @@ static FALLIBLE keep_if_diverged(struct snapshot_install *install, const struct 
                                   &install->kept_path, &install->why);
 }
 
+/* Returns the snapshot's document as it was sent, or as rebuilt from the database if none was sent. */
 static struct slice document_of(const struct snapshot_install *install)
 {
     struct slice sent = raft_payload_slice(install->snapshot->data);
-    return sent.len > 0 ? sent : buf_slice(&install->rebuilt);
+    return sent.len > 0 ? sent : buf_slice(&install->rebuilt_document);
 }
 
 void snapshot_install_read(struct snapshot_install *install, const struct server *server)
@@ -122,7 +142,7 @@ void snapshot_install_read(struct snapshot_install *install, const struct server
         &state->file, &install->why);
     arena_fini(&arena);
     if (install->err == ERR_OK && document_of(install).len == 0) {
-        install->err = recover_document(state->file, &install->rebuilt, &install->why);
+        install->err = recover_document(state->file, &install->rebuilt_document, &install->why);
     }
     if (install->err == ERR_OK) {
         install->err = machine_snapshot_read(server->machine->cluster_id, install->hash_seed,
@@ -138,7 +158,7 @@ void snapshot_install_read(struct snapshot_install *install, const struct server
 
 void snapshot_install_end_read(struct snapshot_install *install, const struct server *server)
 {
-    backend_snapshot_end(install->own_backend, &install->own);
+    backend_snapshot_end(install->old_backend, &install->old_tx);
     if (install->kept_path != NULL) {
         LOG_WARN(
             &server->log,
@@ -148,7 +168,7 @@ void snapshot_install_end_read(struct snapshot_install *install, const struct se
     }
 }
 
-void snapshot_install_abandon(struct snapshot_install *install, const struct server *server)
+void snapshot_install_unlink_kept(struct snapshot_install *install, const struct server *server)
 {
     struct errbuf why;
     if (install->kept_path != NULL &&
@@ -158,11 +178,11 @@ void snapshot_install_abandon(struct snapshot_install *install, const struct ser
     }
 }
 
-void snapshot_install_drop(struct snapshot_install *install)
+void snapshot_install_fini(struct snapshot_install *install)
 {
-    ASSERT(install->own == NULL);
+    ASSERT(install->old_tx == NULL);
     machine_snapshot_fini(&install->state);
-    buf_fini(&install->rebuilt);
+    buf_fini(&install->rebuilt_document);
     mem_free(install->kept_path);
     install->kept_path = NULL;
     install->snapshot = NULL;
@@ -176,13 +196,14 @@ FALLIBLE snapshot_install_step(struct snapshot_install *install, struct server *
     enum err err = machine_install(server->machine, &install->state, &install->why);
     if (err == ERR_OK) {
         metric_add(server->tasks->installer->kept_total, install->kept_path != NULL);
-        snapshot_install_drop(install);
+        snapshot_install_fini(install);
+        /* Notify every task that holds state about the old database. */
         backpressure_limit_commits(server);
         member_status_on_install(server);
         safety_copy_on_install(server);
         server__members_changed(server, true);
         compact_hashes_forget(server->tasks->compact_hashes);
-        checker_healed(server->tasks->checker);
+        checker_on_install(server->tasks->checker);
         server__preload(server);
         server__auth_installed(server, auth_revision);
         server__compact_soon(server); /* The sender may have had a compaction in progress. */
@@ -193,7 +214,7 @@ FALLIBLE snapshot_install_step(struct snapshot_install *install, struct server *
     return err;
 }
 
-/* ---- the file --------------------------------------------------------------------------------- */
+/* ---- steps 2 and 3 ---------------------------------------------------------------------------- */
 
 static void save_run(struct job *job)
 {
@@ -208,15 +229,15 @@ static void save_run(struct job *job)
     }
 }
 
-[[noreturn]] static void fail_install(const struct installer *installer)
+[[noreturn]] static void exit_install_failed(const struct installer *installer)
 {
     fatal("cannot install the snapshot of another member: %s; replace this member if the error "
           "persists",
           installer->install.why.text);
 }
 
-/* Call it before an exit that repeats at each start, which would otherwise fill the disk with received databases. */
-static void discard_received(const struct server *server, raft_index index)
+/* Deletes the received database before a fatal exit, so that a crash loop does not fill the disk. */
+static void delete_received_database(const struct server *server, raft_index index)
 {
     struct arena arena;
     struct errbuf why;
@@ -228,7 +249,7 @@ static void discard_received(const struct server *server, raft_index index)
     arena_fini(&arena);
 }
 
-[[noreturn]] static void refuse_snapshot(void)
+[[noreturn]] static void exit_refusing_snapshot(void)
 {
     fatal(
         "this member's data differs from the leader's, and is so far behind that a snapshot "
@@ -236,6 +257,7 @@ static void discard_received(const struct server *server, raft_index index)
         "--on-inconsistency=resync; otherwise stop them, and rebuild the cluster from this member");
 }
 
+/* Ends step 2: exits on a failure, and otherwise lets the node write the WAL record (step 3). */
 static void save_done(struct job *job)
 {
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
@@ -247,28 +269,30 @@ static void save_done(struct job *job)
                                               : "free disk space or repair the disk");
     }
     if (installer->install.err != ERR_OK) {
-        discard_received(installer->server, installer->snap.index);
+        delete_received_database(installer->server, installer->snap.index);
         if (installer->install.is_refused) {
-            refuse_snapshot();
+            exit_refusing_snapshot();
         }
-        fail_install(installer);
+        exit_install_failed(installer);
     }
-    if (installer->install.kept_path != NULL || installer->install.is_unconfirmed) {
-        member_status_on_copy(installer->server);
+    /* The received data may be the leader's alone, so this member must not count as an independent vote for it. */
+    if (installer->install.kept_path != NULL || installer->install.received_lacks_digest) {
+        member_status_mark_leader_copy(installer->server);
     }
     FAILPOINT(raftBeforeWALSaveSnaphot);
     node_snapshot_saved(installer->server->node);
 }
 
-void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
+void server__schedule_snapshot_save(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
     struct installer *installer = server->tasks->installer;
+    /* The data is known to differ from the majority's (outvoted) or from the leader's (dissenting). */
     enum data_verdict data = member_status_state(server).data;
     if ((data == DATA_OUTVOTED || data == DATA_DISSENTING) &&
         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE) {
-        discard_received(server, snapshot->index);
-        refuse_snapshot();
+        delete_received_database(server, snapshot->index);
+        exit_refusing_snapshot();
     }
     LOG_INFO(&server->log, "applying snapshot",
              log_u64("current-snapshot-index", server->machine->applied),
@@ -276,7 +300,7 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
              log_u64("incoming-leader-snapshot-term", snapshot->term));
     metric_set(installer->in_progress, 1);
     installer->began = loop_now(server->loop);
-    installer->wanted = snapshot;
+    installer->pending_snapshot = snapshot;
     server__kick(server);
 }
 
@@ -285,12 +309,12 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 static void save_when_committed(struct installer *installer)
 {
     struct server *server = installer->server;
-    const struct raft_snapshot *snapshot = installer->wanted;
+    const struct raft_snapshot *snapshot = installer->pending_snapshot;
     if (snapshot == NULL || server__can_continue_entries(server) ||
         !backend_flush_entries(server->machine->backend)) {
         return;
     }
-    installer->wanted = NULL;
+    installer->pending_snapshot = NULL;
     snapshot_install_begin(&installer->install, server, snapshot);
     installer->snap = (struct snap){
         .index = snapshot->index, .term = snapshot->term, .conf_state = snapshot->conf_state};
@@ -298,24 +322,25 @@ static void save_when_committed(struct installer *installer)
     executor_submit(server->options.env->pool, &installer->save_job);
 }
 
-/* ---- the state -------------------------------------------------------------------------------- */
+/* ---- steps 4 and 5 ---------------------------------------------------------------------------- */
 
-void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot)
+void server__schedule_snapshot_install(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
     struct installer *installer = server->tasks->installer;
     FAILPOINT(raftAfterSaveSnap);
     ASSERT(installer->install.snapshot == snapshot);
-    installer->is_recorded = true;
+    installer->is_in_wal = true;
     server__kick(server);
 }
 
-static void installed(struct server *server, raft_index index)
+/* Step 5. */
+static void finish_install(struct server *server, raft_index index)
 {
     struct installer *installer = server->tasks->installer;
     ASSERT(server->machine->applied == index);
     uint64_t took = env_now_mono(server->options.env) - installer->began;
-    installer->is_recorded = false;
+    installer->is_in_wal = false;
     metric_set(installer->in_progress, 0);
     FAILPOINT(raftBeforeApplySnap);
     node_snapshot_installed(server->node);
@@ -330,11 +355,12 @@ static void installed(struct server *server, raft_index index)
 static void turn(struct server *server)
 {
     struct installer *installer = server->tasks->installer;
+    /* Free a batch of the state that an earlier installation has replaced. */
     if (machine_tidy(server->machine)) {
         server__kick(server);
     }
     save_when_committed(installer);
-    if (!installer->is_recorded || server__is_applying(server)) {
+    if (!installer->is_in_wal || server__is_applying(server)) {
         return;
     }
     raft_index index = installer->install.state.index;
@@ -342,21 +368,21 @@ static void turn(struct server *server)
     enum err err = snapshot_install_step(&installer->install, server);
     FAILPOINT_IF(err == ERR_OK, applyAfterOpenSnapshot);
     if (err == ERR_OK) {
-        installed(server, index);
+        finish_install(server, index);
     } else if (err != ERR_AGAIN) {
-        fail_install(installer);
+        exit_install_failed(installer);
     }
 }
 
 bool server__is_installing(const struct server *server)
 {
     const struct installer *installer = server->tasks->installer;
-    return installer->wanted != NULL || installer->install.snapshot != NULL;
+    return installer->pending_snapshot != NULL || installer->install.snapshot != NULL;
 }
 
 bool server__is_replacing(const struct server *server)
 {
-    return server__is_installing(server) || resync_is_placing(server) ||
+    return server__is_installing(server) || resync_is_installing(server) ||
            machine_has_replaced_state(server->machine);
 }
 

@@ -1,14 +1,19 @@
 /* Sends snapshots to members that need entries which this member's Raft log no longer has.
  *
- * Raft requests a transfer with a MsgSnap. The state that is sent is newer: that of the moment when the database is
- * pinned. The Raft log after it is kept until the member has caught up, or it would need another snapshot.
+ * Raft requests a transfer with a MsgSnap, and this file sends the member's current state, which is newer. A snapshot
+ * consists of the database and a "document" with the members and the v2 store. A `struct delivery` goes through:
+ *
+ *   1. Preparing: the database is committed and pinned by a read transaction, while a job encodes the document.
+ *   2. Sending, once both are ready: send_if_ready().
+ *   3. Catching up (`pin` is NULL): the Raft log after the snapshot is kept until the receiver has it, or it would
+ *      need another snapshot. After a failure (`has_failed`), the delivery only remembers the count of failures.
  *
  * The database should not be ahead of its message: until the receiver has the entries in between, its WAL ends
  * before its database, which it has to record (received_index.h).
  *
- *  - Entries that are applied before the pin's commit begins are in the database, so the message moves forward to
- *    its index. If they have changed the v2 store, the document is of the older index and both are sent as they are:
- *    under steady v2 writes a retry would be no different.
+ *  - The database may include entries that were applied during step 1, so the message is advanced to its index. If
+ *    those entries have changed the document, both are sent as they are: under steady v2 writes a retry would be no
+ *    different.
  *  - After a restart the database is briefly ahead, until Raft learns the commit index again. Then nothing is sent,
  *    and Raft retries.
  *
@@ -25,7 +30,7 @@
 
 /* The Raft log is no longer kept for a member that has received its snapshot and then makes no progress for this
  * long. */
-#define KEPT_NS (30 * NS_PER_SEC)
+#define CATCH_UP_STALL_NS (30 * NS_PER_SEC)
 /* The delay after the second failed transfer in a row. It doubles up to the maximum, which is how
  * long a member may wait after the cause is gone. */
 #define BACKOFF_MIN_NS (250 * NS_PER_MS)
@@ -36,17 +41,18 @@
 struct delivery {
     struct list link; /* server->tasks->deliveries */
     struct server *server;
-    struct raft_message message;   /* holds a reference to its snapshot */
-    struct server_pin *pin;        /* NULL once the transfer has ended */
-    struct bolt_tx *tx;            /* NULL until the database is pinned */
-    struct job job;                /* encodes the document; sending waits for it and for the pin */
-    struct machine_document *copy; /* NULL once the document is encoded */
-    struct raft_payload *document;
-    raft_index needs_after; /* the member needs the entries after this one */
-    mono_ns progressed_at;  /* when the transfer ended, or the member was last seen to advance */
-    unsigned failures;      /* consecutive failed transfers to this member */
-    bool has_failed;        /* The delivery is kept only to remember `failures`. */
-    struct timer backoff;   /* reports the failure to Raft */
+    struct raft_message message; /* holds a reference to its snapshot */
+    struct server_pin *pin;      /* NULL once the transfer has ended */
+    struct bolt_tx *tx;          /* NULL until the database is pinned */
+    struct job job;              /* encodes the document; sending waits for it and for the pin */
+    /* the state to encode; NULL once the document is encoded */
+    struct machine_document *copy;
+    struct raft_payload *document; /* the job's result */
+    raft_index needs_after;        /* the member needs the entries after this one */
+    mono_ns progressed_at; /* when the transfer ended, or the member was last seen to advance */
+    unsigned failures;     /* consecutive failed transfers to this member */
+    bool has_failed;       /* The delivery is kept only to remember `failures`. */
+    struct timer backoff;  /* reports the failure to Raft */
 };
 
 static void delivery_free(struct delivery *delivery)
@@ -78,7 +84,8 @@ static uint64_t backoff_ns(unsigned failures)
     return MIN(ns, BACKOFF_MAX_NS);
 }
 
-static void end_failed(struct delivery *delivery, uint64_t delay_ns)
+/* Ends a failed transfer, and reports the failure to Raft after `delay_ns`. */
+static void fail_delivery(struct delivery *delivery, uint64_t delay_ns)
 {
     struct server *server = delivery->server;
     server_pin_end(&delivery->pin);
@@ -100,7 +107,7 @@ static void on_sent(void *ctx, bool is_sent)
     struct delivery *delivery = ctx;
     struct server *server = delivery->server;
     if (!is_sent) {
-        end_failed(delivery, backoff_ns(++delivery->failures));
+        fail_delivery(delivery, backoff_ns(++delivery->failures));
         return;
     }
     raft_report_snapshot_at(node_raft(server->node), delivery->message.to,
@@ -128,6 +135,7 @@ static unsigned take_failures(struct server *server, raft_id to)
     return failures;
 }
 
+/* Moves the message's snapshot forward to the database's `index`, if the document is still valid there. */
 static void advance_message(struct delivery *delivery, raft_index index)
 {
     const struct server *server = delivery->server;
@@ -150,7 +158,7 @@ static void send_if_ready(struct delivery *delivery)
     }
     raft_index index = backend_snapshot_index(delivery->tx);
     if (index > server->machine->applied) {
-        end_failed(delivery, 0);
+        fail_delivery(delivery, 0);
         return;
     }
     advance_message(delivery, index);
@@ -161,7 +169,7 @@ static void send_if_ready(struct delivery *delivery)
     bool is_begun = peers_send_snapshot(server->peers, &message, delivery->tx, on_sent, delivery);
     peer_extensions_release(&message);
     if (!is_begun) {
-        end_failed(delivery, 0);
+        fail_delivery(delivery, 0);
     } else if (server->observer.sending_snapshot != NULL) {
         server->observer.sending_snapshot(server->observer.ctx, delivery->message.to,
                                           bolt_tx_size(delivery->tx));
@@ -176,7 +184,7 @@ static void on_pinned(void *ctx, struct bolt_tx *tx)
     send_if_ready(delivery);
 }
 
-static void write_run(struct job *job)
+static void encode_run(struct job *job)
 {
     struct delivery *delivery = CONTAINER_OF(job, struct delivery, job);
     /* The loop thread reads delivery->copy, so leave that unchanged. */
@@ -184,7 +192,7 @@ static void write_run(struct job *job)
     delivery->document = machine_document_end(&copy);
 }
 
-static void write_done(struct job *job)
+static void encode_done(struct job *job)
 {
     struct delivery *delivery = CONTAINER_OF(job, struct delivery, job);
     struct raft_snapshot *before = delivery->message.snapshot;
@@ -201,7 +209,8 @@ static void write_done(struct job *job)
     }
 }
 
-static void copied(void *ctx)
+/* Starts the encoding job, once the state machine has copied the state for the document. */
+static void on_document_copied(void *ctx)
 {
     struct delivery *delivery = ctx;
     executor_submit(delivery->server->options.env->pool, &delivery->job);
@@ -225,9 +234,9 @@ void server__deliver(struct server *server, const struct raft_message *message)
     delivery->copy = machine_document_new(server->machine);
     list_add_tail(&server->tasks->deliveries, &delivery->link);
     delivery->pin = server_pin_begin(server, on_pinned, delivery);
-    delivery->job = (struct job){.run = write_run, .done = write_done};
+    delivery->job = (struct job){.run = encode_run, .done = encode_done};
     server->working++;
-    machine_document_wait(server->machine, delivery->copy, copied, delivery);
+    machine_document_wait(server->machine, delivery->copy, on_document_copied, delivery);
     server__kick(server);
 }
 
@@ -268,10 +277,10 @@ static bool track_catch_up(struct delivery *delivery, raft_index wanted)
     bool is_caught_up =
         (peer.match >= delivery->needs_after && peer.match >= wanted) || PLANTED(second_snapshot);
     return !is_caught_up && delivery->needs_after + 1 >= status.first_index &&
-           (is_installing || now - delivery->progressed_at < KEPT_NS);
+           (is_installing || now - delivery->progressed_at < CATCH_UP_STALL_NS);
 }
 
-raft_index server__delivered_from(struct server *server, raft_index wanted, bool with_replicas)
+raft_index server__log_needed_after(struct server *server, raft_index wanted, bool with_replicas)
 {
     raft_index from = UINT64_MAX;
     LIST_FOR_EACH (&server->tasks->deliveries, link) {

@@ -194,7 +194,7 @@ static void compact_log(struct snapshotter *s)
             held_bytes = bytes_of(raft, held > first ? held : first, s->record.index);
         }
         uint64_t replica_max = MIN(KEPT_REPLICA_MAX, server->memory.log);
-        raft_index delivered = server__delivered_from(server, to, s->kept_bytes <= replica_max);
+        raft_index delivered = server__log_needed_after(server, to, s->kept_bytes <= replica_max);
         to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= delivered_bytes_max(server) && delivered < to ? delivered : to;
     }

@@ -13,17 +13,18 @@ struct snapshotter;
 /* Sends Raft's MsgSnap together with the database. */
 void server__deliver(struct server *server, const struct raft_message *message);
 bool server__is_delivering(const struct server *server, raft_id to);
-/* Members that get a snapshot, or catch up after one, need the entries after the returned index;
- * UINT64_MAX: none does. One that has the log up to `wanted` has caught up. Read replicas count only
- * `with_replicas`. */
-raft_index server__delivered_from(struct server *server, raft_index wanted, bool with_replicas);
+/* Returns the index after which the receivers of snapshots still need the Raft log, or UINT64_MAX if none does. Also
+ * frees finished deliveries. A receiver that has the log up to `wanted` has caught up. Read replicas count only if
+ * `with_replicas` is set. */
+raft_index server__log_needed_after(struct server *server, raft_index wanted, bool with_replicas);
 /* Frees the deliveries. Call it after peers_free(). */
 void server__drop_deliveries(struct server *server);
 
 /* ---- installing another member's snapshot: install.c ---------------------------------------- */
 
-void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot);    /* node_hooks */
-void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot); /* node_hooks */
+/* The node_hooks that schedule steps 2 and 4 of install.c. */
+void server__schedule_snapshot_save(void *ctx, const struct raft_snapshot *snapshot);
+void server__schedule_snapshot_install(void *ctx, const struct raft_snapshot *snapshot);
 /* Returns true while a snapshot that Raft has accepted is being installed. */
 bool server__is_installing(const struct server *server);
 /* Returns true while another member's state is being installed, for Raft or for resync.c, or while the replaced
@@ -40,35 +41,42 @@ struct snapshot_install {
     enum err err; /* the result of snapshot_install_read() */
     struct errbuf why;
     struct machine_snapshot state;
-    struct buf rebuilt; /* the document, if the snapshot has none, as with upstream 3.8 */
-    struct backend
-        *own_backend; /* The database that will be replaced is pinned while it is compared. */
-    struct bolt_tx *own;
-    bool is_doubted;  /* The comparison of members has found a difference. */
-    bool needs_proof; /* Only common rows can show that the received database continues this one. */
-    bool is_protected;   /* A diverged database must stay in place. */
-    bool is_refused;     /* It is protected, and has diverged. */
-    bool is_unconfirmed; /* The received database has no digest: no majority has confirmed it. */
-    int64_t unix_time;
-    char *kept_path; /* a hard link that keeps the replaced database, or NULL */
+    struct buf rebuilt_document; /* the document, if the snapshot has none, as with upstream 3.8 */
+    struct backend *old_backend;
+    /* a read transaction on the old database, open until the read step ends */
+    struct bolt_tx *old_tx;
+    /* The next three are the inputs to the decision table in install.c. */
+    /* This member's data or history is known or suspected to differ from the leader's. */
+    bool suspects_difference;
+    /* Only common rows can show that the received database continues the old one. */
+    bool has_unverified_origin;
+    bool refuses_if_diverged; /* If the old database has diverged, it must stay in place. */
+    bool is_refused;          /* The installation has failed for that reason. */
+    /* The received database has no digest, so no majority has confirmed it. */
+    bool received_lacks_digest;
+    int64_t unix_time; /* for the name of the kept database */
+    char *kept_path;   /* a hard link that keeps the replaced database, or NULL */
 };
+/* Begins an installation. Then call snapshot_install_read(), snapshot_install_end_read(), and
+ * snapshot_install_step() until it succeeds. To cancel it before the first step, call snapshot_install_unlink_kept()
+ * and snapshot_install_fini(). */
 void snapshot_install_begin(struct snapshot_install *install, struct server *server,
                             const struct raft_snapshot *snapshot);
 /* Opens the received database, reads the document, and keeps this member's database if it holds writes that the
  * other one lacks. Runs on a pool thread, and stores the result in `err`. */
 void snapshot_install_read(struct snapshot_install *install, const struct server *server);
-/* Call it on the loop thread after snapshot_install_read(). */
+/* Ends the read transaction on the old database, and logs if that database is kept. Runs on the loop thread. */
 void snapshot_install_end_read(struct snapshot_install *install, const struct server *server);
 /* Removes the hard link to this member's database, which will not be replaced after all. */
-void snapshot_install_abandon(struct snapshot_install *install, const struct server *server);
+void snapshot_install_unlink_kept(struct snapshot_install *install, const struct server *server);
 /* Performs one step of the installation. This member's old state stays in use until the last step, which also resets
  * what other tasks know of that state, and ends the installation.
  *
  * ERR_AGAIN  call it again in the next turn, which has been scheduled
  * others     the member cannot continue */
 FALLIBLE snapshot_install_step(struct snapshot_install *install, struct server *server);
-/* Frees what has been read. It is safe to call if there is nothing. */
-void snapshot_install_drop(struct snapshot_install *install);
+/* Frees the installation's memory and closes the received database. It is safe to call if none is in progress. */
+void snapshot_install_fini(struct snapshot_install *install);
 
 /* ---- Raft snapshots and log truncation: snapshots.c ------------------------------------------- */
 

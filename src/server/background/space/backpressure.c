@@ -1,11 +1,14 @@
 /* Backpressure from storage: what a member does when its database, or the removal of compacted
- * rows, is slower than its WAL. Entries that wait for cold rows (server_prefetch.c) count as well.
+ * rows, is slower than its WAL. Waiting for rows that are not in the page cache (server_prefetch.c) counts too.
  *
- *   1. Applying pauses between two entries, which bounds the pending set. Writes are acknowledged when they
- *      are applied, so this member's clients slow down.
+ *   1. Applying pauses between two entries, which bounds the rows that wait for a database commit. Writes are
+ *      acknowledged when they are applied, so this member's clients slow down.
  *   2. Committed entries then accumulate in the Raft log. A follower withholds acknowledgements and receipts
  *      until it has applied them, so the leader stops when its window of entries in flight is full.
  *      To Raft that is a delayed message. The cluster continues if the others make a quorum.
+ *
+ * A "receipt" is the index in a heartbeat response, by which a follower reports entries that are not durable yet
+ * (docs/internals/apply-ahead.md).
  *
  * A member that is short of memory pauses earlier, because it cannot reject what others have accepted.
  *
@@ -21,12 +24,13 @@
 #include "server/background/v2/v2.h"
 
 struct backpressure {
-    bool is_withholding;
+    bool is_withholding; /* step 2 is in effect */
     bool has_ack;
-    struct raft_message ack; /* the withheld one with the highest index; it borrows nothing */
-    bool is_paused;          /* as of the last iteration of the loop */
-    mono_ns turned_at;       /* the time of that iteration */
-    raft_index applied;      /* when memory was last checked */
+    /* the withheld acknowledgement with the highest index, if `has_ack` */
+    struct raft_message ack;
+    bool is_paused;     /* step 1 was in effect in the last turn */
+    mono_ns turned_at;  /* the time of that turn */
+    raft_index applied; /* when memory was last checked */
     struct metric *paused_seconds;
     struct metric *withheld;
 };
@@ -37,8 +41,8 @@ bool backpressure_pauses_apply(const struct server *server)
            server__compaction_lags(server) || server->is_prefetching;
 }
 
-/* While the member waits for a database, or for the leader's release, or copies the document of a snapshot,
- * or keeps its own data, only the entry in progress continues. */
+/* Returns false while another task keeps the next entry from beginning: a resynchronization, the copy of a
+ * snapshot's document, the storing of a dialect, or a safety copy. An entry in progress always continues. */
 static bool may_apply(const struct server *server)
 {
     const struct server_backlog *backlog = &server->backlog;
@@ -103,6 +107,7 @@ static raft_index unapplied_entries(const struct server *server)
     return raft.hard_state.commit > applied ? raft.hard_state.commit - applied : 0;
 }
 
+/* Updates the metric of pauses, starts or ends withholding, and sends the withheld acknowledgement when it ends. */
 static void turn(struct server *server)
 {
     struct backpressure *state = server->tasks->backpressure;
@@ -121,12 +126,13 @@ static void turn(struct server *server)
     if (!state->is_paused && !state->is_withholding) {
         return;
     }
-    /* Pauses for compaction and cold rows are frequent and take a turn or two: no reason to delay the quorum. */
+    /* Begin to withhold only if the database is congested or applying is far behind. Pauses for compaction and
+     * uncached rows are frequent and take a turn or two, which is no reason to delay the quorum. */
     if (!state->is_withholding && !backend_is_congested(server->machine->backend) &&
         unapplied_entries(server) <= SERVER_APPLY_GAP_MAX) {
         return;
     }
-    /* A member that waits for a database applies nothing, and would never catch up. */
+    /* Withhold until all committed entries are applied, except during a resynchronization, which applies none. */
     state->is_withholding = unapplied_entries(server) > 0 && !resync_pauses_apply(server);
     if (!state->is_withholding && state->has_ack) {
         state->has_ack = false;

@@ -19,7 +19,7 @@
 
 #define PERIOD_MAX_NS (3600 * NS_PER_SEC)
 #define SAMPLES_PER_PERIOD 10
-#define REVISION_NS (300 * NS_PER_SEC)
+#define REVISION_INTERVAL_NS (300 * NS_PER_SEC)
 /* The minimum sampling interval, so that a tiny retention does not monopolize the event loop. */
 #define SAMPLE_NS_MIN NS_PER_MS
 
@@ -32,11 +32,11 @@ struct compactor {
     int64_t *samples;
     size_t count;
     size_t cap;
-    size_t count_max;
-    uint64_t succeeded; /* when the last compaction succeeded, or the member started */
-    uint64_t wait;      /* from `succeeded` to the next compaction, in ns */
+    size_t samples_max;
+    uint64_t succeeded_at; /* when the last compaction succeeded, or the member started */
+    uint64_t wait_ns;      /* from `succeeded_at` to the next compaction */
 
-    int64_t compacted; /* the revision of the last successful compaction, or 0 */
+    int64_t compacted_revision; /* the revision of the last successful compaction, or 0 */
 
     /* The current or last compaction. */
     int64_t revision;
@@ -60,10 +60,10 @@ static uint64_t cap_at_hour(uint64_t period)
     return MIN(period, PERIOD_MAX_NS);
 }
 
-static void sample(struct compactor *compactor)
+static void add_sample(struct compactor *compactor)
 {
-    ASSERT(compactor->count_max > 0);
-    if (compactor->count == compactor->count_max) {
+    ASSERT(compactor->samples_max > 0);
+    if (compactor->count == compactor->samples_max) {
         compactor->count--;
         memmove(compactor->samples, compactor->samples + 1,
                 compactor->count * sizeof(compactor->samples[0]));
@@ -76,7 +76,7 @@ static void schedule_next(struct compactor *compactor)
 {
     struct loop *loop = compactor->server->loop;
     if (is_periodic(compactor)) {
-        sample(compactor);
+        add_sample(compactor);
     }
     timer_start(loop, &compactor->timer, loop_now(loop) + compactor->interval);
 }
@@ -111,8 +111,8 @@ static void on_compacted(struct server_request *request)
     if (status == STATUS_OK || status == STATUS_COMPACTED) {
         log_step(compactor, LOG_LEVEL_INFO, "completed",
                  log_duration("took", (int64_t)(now - compactor->began)), log_error(NULL));
-        compactor->compacted = compactor->revision;
-        compactor->succeeded = now;
+        compactor->compacted_revision = compactor->revision;
+        compactor->succeeded_at = now;
     } else {
         log_step(compactor, LOG_LEVEL_WARN, "failed",
                  log_duration("retry-interval", (int64_t)compactor->interval),
@@ -152,16 +152,16 @@ static int64_t due_revision(struct compactor *compactor)
     if (!is_periodic(compactor)) {
         int64_t revision =
             mvcc_revision(server->machine->mvcc) - server->config->compaction_retention;
-        return revision > 0 && revision != compactor->compacted ? revision : 0;
+        return revision > 0 && revision != compactor->compacted_revision ? revision : 0;
     }
     ASSERT(compactor->count > 0);
     int64_t oldest = compactor->samples[0];
-    if (loop_now(server->loop) - compactor->succeeded < compactor->wait ||
-        oldest == compactor->compacted) {
+    if (loop_now(server->loop) - compactor->succeeded_at < compactor->wait_ns ||
+        oldest == compactor->compacted_revision) {
         return 0;
     }
     /* The first compaction waits for the whole retention, later ones for at most an hour. */
-    compactor->wait = cap_at_hour(retention(compactor));
+    compactor->wait_ns = cap_at_hour(retention(compactor));
     return oldest;
 }
 
@@ -187,14 +187,14 @@ static void start(struct server *server)
     compactor->server = server;
     background_arena_init(server, &compactor->arena);
     timer_init(&compactor->timer, on_timer);
-    compactor->interval = REVISION_NS;
+    compactor->interval = REVISION_INTERVAL_NS;
     if (is_periodic(compactor)) {
         uint64_t period = retention(compactor);
         uint64_t interval = cap_at_hour(period) / SAMPLES_PER_PERIOD;
         compactor->interval = MAX(interval, SAMPLE_NS_MIN);
-        compactor->count_max = (size_t)(period / compactor->interval) + 1;
-        compactor->succeeded = loop_now(server->loop);
-        compactor->wait = period;
+        compactor->samples_max = (size_t)(period / compactor->interval) + 1;
+        compactor->succeeded_at = loop_now(server->loop);
+        compactor->wait_ns = period;
     }
     schedule_next(compactor);
     server->tasks->compactor = compactor;

@@ -4,9 +4,10 @@
  * The removal keeps pace with the writes (state/mvcc/mvcc_compact.c): while it lags, it gets more of each turn, and
  * if that is not enough, applying pauses for some turns.
  *
- * It begins only when no watcher lags, or when none has used its reserve for WATCHERS_WAIT_NS. Upstream queues 128
- * responses per stream, which survive a compaction. Here, after a burst of large values, even a fast watcher has to
- * read from the history. */
+ * The removal first waits for the compaction's hash (compact_hash.c), and for lagging watchers, which still read from
+ * the rows to be removed. It stops waiting for them when none has advanced for WATCHERS_WAIT_NS. Upstream needs no
+ * such wait, because it queues 128 responses per stream. Here even a fast watcher reads from the history after a
+ * burst of large values. */
 #include "server/background/tasks.h"
 
 #include "base/knob.h"
@@ -17,14 +18,14 @@
 #define COMPACT_STEPS 6
 #define COMPACT_NS (400 * NS_PER_US)
 #define COMPACT_STEPS_LAGGING 64 /* the limit while the removal lags; COMPACT_NS still applies */
-/* Applying pauses when the removal lags by this many rows (its debt), which is more than the entries of one turn
- * add. */
-#define DEBT_PAUSE KNOB(compaction_debt, 4096)
+/* Applying pauses when the removal lags by this many rows (mvcc_compact_debt()), which is more than the entries of
+ * one turn add. */
+#define LAG_ROWS_TO_PAUSE KNOB(compaction_debt, 4096)
 
-/* Enough for a fast reader. One stalled watcher makes every compaction wait this long, and meanwhile the database
- * grows, a defragmentation waits, and a further compaction leaves no hash. */
+/* The longest wait without any watcher's progress. One stalled watcher makes every compaction wait this long, and
+ * meanwhile the database grows, a defragmentation waits, and a further compaction leaves no hash. */
 #define WATCHERS_WAIT_NS (100 * NS_PER_MS)
-/* Enough to fill all reserves. Clients that keep emptying theirs must not delay the removal further. */
+/* The longest wait in all, so that watchers that keep advancing cannot delay the removal forever. */
 #define WATCHERS_WAIT_MAX_NS (2 * NS_PER_SEC)
 
 /* The number of changes of past transactions that one turn frees, which takes about 0.1 ms. */
@@ -32,11 +33,13 @@
 
 struct history {
     struct server *server;
-    struct timer timer;  /* runs the next steps */
-    mono_ns began;       /* when the compaction in progress was applied */
-    mono_ns wait_began;  /* when the wait for watchers began */
-    mono_ns reserved_at; /* when `reserve_count` last grew, but not before `wait_began` */
-    uint64_t reserve_count;
+    struct timer timer; /* runs the next steps */
+    mono_ns began;      /* when the compaction in progress was applied */
+    mono_ns wait_began; /* when the wait for watchers began */
+    /* when a lagging watcher last advanced, but not before `wait_began` */
+    mono_ns watcher_progress_at;
+    /* watch_hub_reserve_count() at that time; it grows with such progress */
+    uint64_t watcher_progress_count;
     bool is_waiting; /* for the hash or for watchers, as the timer last found */
     /* forced commits in flight for physical compactions; also counted in server->working */
     size_t commits;
@@ -57,24 +60,26 @@ static int compact_steps(struct server *server)
     return wait_ms;
 }
 
-/* A large entry, or the search for its watchers, spans turns. Both end without further entries. */
+/* Returns true while no row may be removed, because a large entry is being applied or matched against watchers. Both
+ * end without further entries. */
 static bool is_store_busy(struct server *server)
 {
     return server->machine->entry.is_in_progress || watch_hub_is_looking(server_watch_hub(server));
 }
 
-static bool waits_for_watchers(struct history *history)
+/* Records the watchers' progress, and returns true while a removal that has not begun should wait for them. */
+static bool poll_watcher_wait(struct history *history)
 {
     struct server *server = history->server;
     const struct mvcc *store = server->machine->mvcc;
     const struct watch_hub *hub = server_watch_hub(server);
     mono_ns now = loop_now(server->loop);
-    if (history->reserve_count != watch_hub_reserve_count(hub)) {
-        history->reserve_count = watch_hub_reserve_count(hub);
-        history->reserved_at = now;
+    if (history->watcher_progress_count != watch_hub_reserve_count(hub)) {
+        history->watcher_progress_count = watch_hub_reserve_count(hub);
+        history->watcher_progress_at = now;
     }
     return mvcc_history_floor(store) < mvcc_compact_revision(store) && watch_hub_has_lagging(hub) &&
-           now - history->reserved_at < WATCHERS_WAIT_NS &&
+           now - history->watcher_progress_at < WATCHERS_WAIT_NS &&
            now - history->wait_began < WATCHERS_WAIT_MAX_NS;
 }
 
@@ -85,7 +90,7 @@ static void on_timer(struct timer *timer)
     bool is_busy = is_store_busy(server);
     if (!is_busy) {
         history->is_waiting =
-            !compact_hashes_begin(server->tasks->compact_hashes) || waits_for_watchers(history);
+            !compact_hashes_begin(server->tasks->compact_hashes) || poll_watcher_wait(history);
     }
     if (is_busy || history->is_waiting) {
         timer_start(server->loop, timer, loop_now(server->loop) + NS_PER_MS);
@@ -108,7 +113,7 @@ void server__compact_soon(struct server *server)
     /* Frequent compactions share a wait, or they could delay the removal forever. */
     if (!history->is_waiting) {
         history->wait_began = loop_now(server->loop);
-        history->reserved_at = history->wait_began;
+        history->watcher_progress_at = history->wait_began;
     }
     watch_hub_compacting(server_watch_hub(server));
     if (!timer_running(&history->timer)) {
@@ -118,7 +123,7 @@ void server__compact_soon(struct server *server)
 }
 
 /* Returns the number of rows by which the removal lags, or 0 while it cannot run. */
-static uint64_t payable_debt(const struct server *server)
+static uint64_t removal_lag(const struct server *server)
 {
     const struct history *history = server->tasks->history;
     bool is_stepping = timer_running(&history->timer) && !history->is_waiting;
@@ -127,9 +132,10 @@ static uint64_t payable_debt(const struct server *server)
 
 bool server__compaction_lags(const struct server *server)
 {
-    return payable_debt(server) >= DEBT_PAUSE;
+    return removal_lag(server) >= LAG_ROWS_TO_PAUSE;
 }
 
+/* Responds to the physical compactions whose rows are removed, now that the database has committed. */
 static void compaction_committed(void *ctx)
 {
     struct server *server = ctx;
@@ -171,9 +177,11 @@ void server__compact_give_up(struct server *server)
     server->tasks->history->commits = 0;
 }
 
+/* Runs a lagging removal without its usual pause, and frees memory that past transactions and revoked leases have
+ * left. */
 static void turn(struct server *server)
 {
-    if (payable_debt(server) > 0 && !is_store_busy(server)) {
+    if (removal_lag(server) > 0 && !is_store_busy(server)) {
         timer_start(server->loop, &server->tasks->history->timer, loop_now(server->loop));
     }
     if (!server->machine->entry.is_in_progress) {

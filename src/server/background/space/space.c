@@ -183,7 +183,7 @@ static void mind_mark(struct server *server)
     bool is_proposed = server->tasks->space->disarmed_at > 0 &&
                        loop_now(server->loop) - server->tasks->space->disarmed_at < patience;
     if (!is_waiting || is_proposed || space_of_quorum(server) != SPACE_OK || server->is_stopping ||
-        releases_is_on_trial(server) || !is_below_mark(server, &in_use)) {
+        releases_is_trial_learner(server) || !is_below_mark(server, &in_use)) {
         return;
     }
     disarm(server, owner, in_use);

@@ -1,10 +1,13 @@
 /* Handles full disks across the cluster. While a quorum has space, a full disk affects only its own member.
  *
+ * A member's level is SPACE_OK, SPACE_LOW (the disk is full, and the WAL writes to preallocated space) or SPACE_OUT
+ * (only a last reserve for elections and alarms is left). The quorum's level is the best that a majority has.
+ *
  *   - Each follower reports its level to the leader, which sends back the level of the quorum. Only the quorum's
  *     level rejects writes or raises NOSPACE. A member without a report counts as SPACE_OK.
  *   - A leader transfers leadership to a voter with a better level.
- *   - At SPACE_LOW, a member still stores entries. So when a quorum is first low on space, the last member to become
- *     so has most of its reserve left for the alarm, deletes and compactions.
+ *   - At SPACE_LOW, a member still stores entries. So when the quorum reaches SPACE_LOW, the member that filled up
+ *     last still has most of its preallocated space for the alarm, deletes and compactions.
  *   - At SPACE_OUT, a member drops entries, which to Raft is a lost message. It still votes and responds to
  *     heartbeats. It uses its last reserve only if the quorum is at SPACE_OUT too, because reads need an entry of
  *     each new term. */
@@ -17,9 +20,11 @@
 
 /* A new leader has the reports of all responsive members after this many heartbeats. */
 #define REPORT_TICKS 2
-/* Alarms and member attributes are smaller. Larger writes that were admitted before the disks filled up time out. */
+/* The largest entry that may use the last reserve. Alarms and member attributes are smaller; larger writes that were
+ * admitted before the disks filled up time out. */
 #define RESERVE_ENTRY_BYTES_MAX 2048
 
+/* The leader's record of a member that has reported a lack of space. */
 struct full_member {
     raft_id id;
     enum space_level level;
@@ -29,12 +34,13 @@ struct full_member {
 struct space_quorum {
     struct full_member reports[RAFT_MEMBERS_MAX]; /* on the leader, from this tenure */
     size_t report_count;
-    struct space_notice
-        notice; /* the last one that this member has received or, as the leader, made */
+    /* What the leader's heartbeats say about space: the last one received or, on the leader, made. */
+    struct space_notice notice;
+    /* the leader's commit index as last heard; on the leader, at the last tick */
     raft_index leader_commit;
-    bool lacks_for_snapshot;
+    bool lacks_for_snapshot; /* The leader's snapshot did not fit on this member's disk. */
     uint64_t admitted_bytes; /* passed to Raft in this loop iteration, and not yet to the WAL */
-    uint64_t behind_ticks;   /* since the others continued without this member */
+    uint64_t behind_ticks;   /* for how long this member has lagged for lack of space */
 };
 
 /* ---- levels ---------------------------------------------------------------------------------- */
@@ -82,7 +88,8 @@ enum space_level space_of_quorum(const struct server *server)
     return counts[SPACE_LOW] + counts[SPACE_OUT] > tolerated ? SPACE_LOW : SPACE_OK;
 }
 
-static bool is_paused(const struct server *server)
+/* Returns true if this member stores no entries, because it is out of space while the quorum is not. */
+static bool drops_entries(const struct server *server)
 {
     return server_space_level(server) == SPACE_OUT && space_of_quorum(server) != SPACE_OUT;
 }
@@ -126,7 +133,7 @@ static void note_report(struct server *server, raft_id id, enum space_level leve
  * empty prefix would only make the leader resend immediately. */
 static bool admit_entries(struct server *server, struct raft_message *message)
 {
-    if (is_paused(server)) {
+    if (drops_entries(server)) {
         return false;
     }
     if (message->entry_count == 0) {
@@ -179,7 +186,7 @@ FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry)
     if (uses_reserve && raft_payload_slice(entry->payload).len > RESERVE_ENTRY_BYTES_MAX) {
         return ERR_NOSPACE;
     }
-    if (is_paused(server)) {
+    if (drops_entries(server)) {
         return ERR_AGAIN; /* The entry waits for the next leader. */
     }
     uint64_t *admitted = &server->tasks->space_quorum->admitted_bytes;
@@ -187,7 +194,9 @@ FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry)
                                                                                     : ERR_AGAIN;
 }
 
-static void retire_reports(struct server *server)
+/* Makes Raft retry a withheld snapshot once its receiver has space, and drops the records of recovered and removed
+ * members. */
+static void prune_reports(struct server *server)
 {
     struct space_quorum *state = server->tasks->space_quorum;
     for (size_t i = state->report_count; i-- > 0;) {
@@ -250,24 +259,25 @@ bool server_is_left_behind(const struct server *server)
 
 /* Tracks for how long this member has lagged for lack of space. Only catching up ends the lag; with free space
  * alone, clients would still get stale data. */
-static void follow_lag(struct server *server)
+static void track_lag(struct server *server)
 {
     struct space_quorum *state = server->tasks->space_quorum;
-    bool was_left = server_is_left_behind(server);
+    bool was_left_behind = server_is_left_behind(server);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     if (raft.last_index >= state->leader_commit && !server__is_installing(server)) {
         state->behind_ticks = 0;
         state->lacks_for_snapshot = false;
-    } else if (was_left || state->lacks_for_snapshot || server_space_level(server) == SPACE_OUT) {
+    } else if (was_left_behind || state->lacks_for_snapshot ||
+               server_space_level(server) == SPACE_OUT) {
         state->behind_ticks += !server__runs_as_replica(server);
     }
-    if (server_is_left_behind(server) && !was_left) {
+    if (server_is_left_behind(server) && !was_left_behind) {
         LOG_WARN(&server->log,
                  "the cluster continues without this member, because its disk is full",
                  log_str("remedy", "free space or enlarge the disk, and the member catches up; or "
                                    "replace the member"));
-    } else if (was_left && !server_is_left_behind(server)) {
+    } else if (was_left_behind && !server_is_left_behind(server)) {
         LOG_INFO(&server->log, "this member has caught up after its disk was full");
     }
 }
@@ -278,12 +288,12 @@ static void space_quorum_tick(struct server *server)
 {
     struct space_quorum *state = server->tasks->space_quorum;
     if (server->is_leader) {
-        retire_reports(server);
+        prune_reports(server);
         yield_if_fuller(server);
         state->notice = notice_of_leader(server);
         state->leader_commit = server_commit_index(server);
     }
-    follow_lag(server);
+    track_lag(server);
 }
 
 static void space_quorum_turn_end(struct server *server)

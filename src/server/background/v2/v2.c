@@ -39,8 +39,8 @@ static void tick(struct server *server)
     raft_payload_unref(&payload);
 }
 
-/* A large directory is copied over several turns, during which committed entries wait. No copy begins while entries
- * are waiting, so that a series of listings cannot starve them. */
+/* Serves a read, and charges it to this turn's budget. A large directory is copied over several turns, during which
+ * committed entries wait. No copy begins while entries are waiting, so that a series of listings cannot starve them. */
 bool server__read_v2(struct server *server, struct server_request *request)
 {
     ASSERT(request->kind == REQUEST_V2_READ);

@@ -110,7 +110,7 @@ void server_stats_sent(struct server *server, const struct raft_message *message
     }
 }
 
-static void acknowledged(struct follower *follower, mono_ns now)
+static void record_latency(struct follower *follower, mono_ns now)
 {
     double count = (double)follower->successes;
     double took = (double)(now - follower->sent_at) / (double)NS_PER_MS;
@@ -135,7 +135,7 @@ void server_stats_received(struct server *server, const struct raft_message *mes
     } else if (message->type == RAFT_MSG_APP_RESP) {
         struct follower *follower = follower_of(server, message->from);
         if (follower != NULL && follower->sent_at != 0) {
-            acknowledged(follower, now);
+            record_latency(follower, now);
         }
     }
 }
