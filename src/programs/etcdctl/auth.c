@@ -4,7 +4,7 @@
 #include "codec/proto/status.h"
 #include "programs/etcdctl/auth_shared.h"
 
-static void status_simple(const void *reply, struct buf *out)
+static void print_status_simple(const void *reply, struct buf *out)
 {
     const Etcdserverpb__AuthStatusResponse *status = reply;
     buf_printf(out, "Authentication Status: %s\nAuthRevision: %llu\n",
@@ -15,14 +15,14 @@ static int auth_status_run(const struct command_call *call)
 {
     static const struct auth_query query = {
         .method = METHOD_AUTH_STATUS,
-        .no_args = "auth status command does not accept any arguments",
-        .simple = status_simple,
+        .extra_args_error = "auth status command does not accept any arguments",
+        .simple = print_status_simple,
     };
     return auth__query(call, &query);
 }
 
 /* Adds the role root if it does not exist, and grants it to the user root. */
-static int give_root_role(struct ctl *ctl)
+static int grant_root_role(struct ctl *ctl)
 {
     static char root[] = "root";
     Etcdserverpb__AuthRoleAddRequest add;
@@ -41,15 +41,17 @@ static int give_root_role(struct ctl *ctl)
     return ctl__request(ctl, &grant_rpc);
 }
 
-/* Compatibility: etcdctl adds and grants the role root when only that is missing. */
-static int enable(const struct command_call *call)
+/* Enables authentication. If that fails because the user root lacks the role root, it grants the role and tries
+ * again, as upstream etcdctl does. */
+static int enable_auth(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     Etcdserverpb__AuthEnableRequest request;
     struct ctl_rpc rpc = {
         .method = METHOD_AUTH_ENABLE, .request = &request, .deadline = ctl__deadline(ctl)};
     etcdserverpb__auth_enable_request__init(&request);
-    /* The client logs every failed call, but this failure is expected and any other is printed below. */
+    /* On a terminal, suppress the client's warning about a failed call: a missing role is expected, and any other
+     * error is printed below. */
     enum log_level level = log_level_get(ctl->log_core);
     bool is_quiet = call->program->is_error_terminal && level != LOG_LEVEL_DEBUG;
     log_level_set(ctl->log_core, is_quiet ? LOG_LEVEL_ERROR : level);
@@ -61,7 +63,7 @@ static int enable(const struct command_call *call)
     if (!status_is(rpc.error, STATUS_ROOT_WITHOUT_ROLE)) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
     }
-    int code = give_root_role(ctl);
+    int code = grant_root_role(ctl);
     return code == CTL_OK ? ctl__request(ctl, &rpc) : code;
 }
 
@@ -69,11 +71,11 @@ static int auth_enable_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     int code = CTL_OK;
-    if (!auth__has_args(call, 0, "auth enable command does not accept any arguments", &code)) {
+    if (!auth__require_args(call, 0, "auth enable command does not accept any arguments", &code)) {
         return code;
     }
     code = ctl__open(ctl, call);
-    code = code == CTL_OK ? enable(call) : code;
+    code = code == CTL_OK ? enable_auth(call) : code;
     if (code == CTL_OK) {
         buf_append_str(&ctl->out, "Authentication Enabled\n");
     }
@@ -87,7 +89,7 @@ static int auth_disable_run(const struct command_call *call)
     struct ctl_rpc rpc = {.method = METHOD_AUTH_DISABLE, .request = &request};
     int code = CTL_OK;
     etcdserverpb__auth_disable_request__init(&request);
-    if (!auth__has_args(call, 0, "auth disable command does not accept any arguments", &code)) {
+    if (!auth__require_args(call, 0, "auth disable command does not accept any arguments", &code)) {
         return code;
     }
     code = ctl__open(ctl, call);

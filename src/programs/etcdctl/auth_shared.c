@@ -1,3 +1,5 @@
+/* Sends requests and prints responses for the commands auth, user and role. "Simple" and "fields" are output formats
+ * of --write-out. */
 #include "programs/etcdctl/auth_shared.h"
 
 #include "base/text/gotext.h"
@@ -7,7 +9,7 @@
 
 #include "auth.pb-c.h"
 
-static void show_table(struct printer *p, const struct auth_query *query, const void *reply)
+static void print_as_table(struct printer *p, const struct auth_query *query, const void *reply)
 {
     struct buf lines = {0};
     struct table *table = table_new(&query->title, 1);
@@ -22,7 +24,7 @@ static void show_table(struct printer *p, const struct auth_query *query, const 
     buf_fini(&lines);
 }
 
-static FALLIBLE show(struct printer *p, const struct auth_query *query, const void *reply)
+static FALLIBLE print_response(struct printer *p, const struct auth_query *query, const void *reply)
 {
     switch (p->format) {
     case PRINT_SIMPLE:
@@ -44,7 +46,7 @@ static FALLIBLE show(struct printer *p, const struct auth_query *query, const vo
         if (query->title == NULL) {
             return ERR_UNSUPPORTED;
         }
-        show_table(p, query, reply);
+        print_as_table(p, query, reply);
         return ERR_OK;
     }
     UNREACHABLE();
@@ -54,7 +56,7 @@ int auth__query(const struct command_call *call, const struct auth_query *query)
 {
     struct ctl *ctl = ctl_of(call);
     if (pflag_narg(call->flags) != 0) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "%s", query->no_args);
+        return ctl__fail(ctl, CTL_BAD_ARGS, "%s", query->extra_args_error);
     }
     int code = ctl__open(ctl, call);
     if (code != CTL_OK) {
@@ -63,7 +65,7 @@ int auth__query(const struct command_call *call, const struct auth_query *query)
     struct ctl_rpc rpc = {.method = query->method,
                           .request = pb_new(&ctl->arena, method_get(query->method)->spec.request)};
     code = ctl__request(ctl, &rpc);
-    return code == CTL_OK ? ctl__shown(ctl, show(&ctl->printer, query, rpc.reply)) : code;
+    return code == CTL_OK ? ctl__shown(ctl, print_response(&ctl->printer, query, rpc.reply)) : code;
 }
 
 void auth__print_names(char **names, size_t count, struct buf *out)
@@ -112,7 +114,7 @@ int auth__change(const struct command_call *call, enum method_id method, const v
     return ctl__shown(ctl, auth__show_header(&ctl->printer, rpc.reply));
 }
 
-bool auth__has_args(const struct command_call *call, size_t count, const char *error, int *code)
+bool auth__require_args(const struct command_call *call, size_t count, const char *error, int *code)
 {
     if (pflag_narg(call->flags) == count) {
         return true;
@@ -121,13 +123,13 @@ bool auth__has_args(const struct command_call *call, size_t count, const char *e
     return false;
 }
 
-char *auth__argument(const struct command_call *call, size_t at)
+char *auth__argument(const struct command_call *call, size_t index)
 {
-    const char *text = pflag_arg(call->flags, at);
+    const char *text = pflag_arg(call->flags, index);
     return arena_strndup(&ctl_of(call)->arena, text, strlen(text));
 }
 
-static void print_key(struct ctl *ctl, const Authpb__Permission *permission)
+static void print_permission_range(struct ctl *ctl, const Authpb__Permission *permission)
 {
     struct slice key = slice_of(permission->key.data, permission->key.len);
     struct slice end = slice_of(permission->range_end.data, permission->range_end.len);
@@ -172,24 +174,24 @@ void auth__print_role(struct ctl *ctl, const char *name,
         for (size_t k = 0; k < role->n_perm; k++) {
             if (role->perm[k]->permtype == rights[i].type ||
                 role->perm[k]->permtype == AUTHPB__PERMISSION__TYPE__READWRITE) {
-                print_key(ctl, role->perm[k]);
+                print_permission_range(ctl, role->perm[k]);
             }
         }
     }
 }
 
-void auth__fields_of_role(struct printer *p, const Etcdserverpb__AuthRoleGetResponse *role)
+void auth__print_role_fields(struct printer *p, const Etcdserverpb__AuthRoleGetResponse *role)
 {
     static const char *const types[] = {"READ", "WRITE", "READWRITE"};
     print__fields_header(p, role->header);
     for (size_t i = 0; i < role->n_perm; i++) {
-        const Authpb__Permission *one = role->perm[i];
-        unsigned type = (unsigned)one->permtype;
+        const Authpb__Permission *permission = role->perm[i];
+        unsigned type = (unsigned)permission->permtype;
         buf_printf(p->out,
                    "\"PermType\" :  %s\n\"Key\" : ", type < ARRAY_LEN(types) ? types[type] : "?");
-        go_quote(slice_of(one->key.data, one->key.len), p->out);
+        go_quote(slice_of(permission->key.data, permission->key.len), p->out);
         buf_append_str(p->out, "\n\"RangeEnd\" : ");
-        go_quote(slice_of(one->range_end.data, one->range_end.len), p->out);
+        go_quote(slice_of(permission->range_end.data, permission->range_end.len), p->out);
         buf_append_byte(p->out, '\n');
     }
 }

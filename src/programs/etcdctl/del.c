@@ -4,11 +4,12 @@
 #include "codec/proto/pb.h"
 #include "programs/etcdctl/rules.h"
 
-#define DEL_DELAY_NS (2 * NS_PER_SEC)
+#define WARNING_DELAY_NS (2 * NS_PER_SEC)
 
-static void add_part(struct arena *arena, Etcdserverpb__TxnRequest *txn,
-                     const Etcdserverpb__DeleteRangeRequest *whole, struct slice from,
-                     struct slice end)
+/* Adds a copy of `whole` that deletes only [from, end) to the transaction, unless that range is empty. */
+static void add_delete_op(struct arena *arena, Etcdserverpb__TxnRequest *txn,
+                          const Etcdserverpb__DeleteRangeRequest *whole, struct slice from,
+                          struct slice end)
 {
     if (slice_cmp(from, end) < 0 || slice_eq(end, SLICE("\0"))) {
         Etcdserverpb__RequestOp *op = pb_new(arena, &etcdserverpb__request_op__descriptor);
@@ -20,7 +21,8 @@ static void add_part(struct arena *arena, Etcdserverpb__TxnRequest *txn,
     }
 }
 
-static int print_parts(struct ctl *ctl, const Etcdserverpb__TxnResponse *reply)
+/* Prints the deletions of a transaction as a single DeleteRange response. */
+static int print_merged_responses(struct ctl *ctl, const Etcdserverpb__TxnResponse *reply)
 {
     Etcdserverpb__DeleteRangeResponse sum = ETCDSERVERPB__DELETE_RANGE_RESPONSE__INIT;
     struct buf previous = {0};
@@ -40,8 +42,8 @@ static int print_parts(struct ctl *ctl, const Etcdserverpb__TxnResponse *reply)
     return code;
 }
 
-/* A member rejects the deletion of a range that includes limits or quotas. This function deletes the keys on both sides
- * of them, in one revision. */
+/* Deletes the keys of the range before and after RULE_PREFIX, in one transaction. Rules (limits and quotas) are
+ * stored under that prefix, and a member rejects the deletion of a range that includes them. */
 static int delete_around_rules(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *del)
 {
     Etcdserverpb__RequestOp *parts[2];
@@ -49,11 +51,12 @@ static int delete_around_rules(struct ctl *ctl, const Etcdserverpb__DeleteRangeR
     struct ctl_rpc rpc = {.method = METHOD_TXN, .request = &txn};
     bool has_warned = false;
     txn.success = parts;
-    add_part(&ctl->arena, &txn, del, pb_bytes(del->key), SLICE(RULE_PREFIX));
-    add_part(&ctl->arena, &txn, del, SLICE(RULE_PREFIX_END), pb_bytes(del->range_end));
+    add_delete_op(&ctl->arena, &txn, del, pb_bytes(del->key), SLICE(RULE_PREFIX));
+    add_delete_op(&ctl->arena, &txn, del, SLICE(RULE_PREFIX_END), pb_bytes(del->range_end));
+    /* Called only for its note that the rules are skipped. */
     (void)ctl__skips_rule(ctl, SLICE(RULE_PREFIX), &has_warned);
     int code = ctl__request(ctl, &rpc);
-    return code == CTL_OK ? print_parts(ctl, rpc.reply) : code;
+    return code == CTL_OK ? print_merged_responses(ctl, rpc.reply) : code;
 }
 
 /* Returns true if the range includes the keys of limits and quotas. Through a proxy with --namespace, the member may
@@ -74,8 +77,9 @@ static int del_run(const struct command_call *call)
     if (code != CTL_OK) {
         return ctl__fail_buf(ctl, code, &why);
     }
+    /* Parsing the arguments has produced a warning: give the user time to interrupt. */
     if (ctl->err.len > 0) {
-        ctl__sleep(ctl, DEL_DELAY_NS);
+        ctl__sleep(ctl, WARNING_DELAY_NS);
     }
     code = ctl__setup(ctl, call);
     if (overlaps_rules(del)) {

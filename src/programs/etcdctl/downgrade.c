@@ -3,8 +3,8 @@
 
 typedef Etcdserverpb__DowngradeRequest__DowngradeAction downgrade_action;
 
-static int downgrade(const struct command_call *call, downgrade_action action, const char *verb,
-                     const char *target)
+static int send_downgrade(const struct command_call *call, downgrade_action action,
+                          const char *verb, const char *target)
 {
     struct ctl *ctl = ctl_of(call);
     Etcdserverpb__DowngradeRequest request;
@@ -23,7 +23,8 @@ static int downgrade(const struct command_call *call, downgrade_action action, c
     return ctl__shown(ctl, print_downgrade(&ctl->printer, verb, rpc.reply));
 }
 
-static int with_target(const struct command_call *call, downgrade_action action, const char *verb)
+static int downgrade_to_argument(const struct command_call *call, downgrade_action action,
+                                 const char *verb)
 {
     struct ctl *ctl = ctl_of(call);
     size_t count = pflag_narg(call->flags);
@@ -35,24 +36,26 @@ static int with_target(const struct command_call *call, downgrade_action action,
     if (target[0] == '\0') {
         return ctl__fail(ctl, CTL_BAD_ARGS, "target version not provided");
     }
-    return downgrade(call, action, verb, target);
+    return send_downgrade(call, action, verb, target);
 }
 
 static int downgrade_validate_run(const struct command_call *call)
 {
-    return with_target(call, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE,
-                       "validate");
+    return downgrade_to_argument(call, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE,
+                                 "validate");
 }
 
 static int downgrade_enable_run(const struct command_call *call)
 {
-    return with_target(call, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__ENABLE, "enable");
+    return downgrade_to_argument(call, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__ENABLE,
+                                 "enable");
 }
 
 /* Compatibility: arguments are ignored. */
 static int downgrade_cancel_run(const struct command_call *call)
 {
-    return downgrade(call, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL, "cancel", "");
+    return send_downgrade(call, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL, "cancel",
+                          "");
 }
 
 static const struct command downgrade_commands[] = {

@@ -1,10 +1,13 @@
 /* `etcdctl du` reports storage usage by key prefix.
  *
- * Keys arrive in byte order, so those of one prefix are adjacent, and only one row is being summed at a time. Of the
- * finished rows, the largest are kept, and the others are added up.
+ * Keys arrive in byte order, so those of one prefix are adjacent, and only one prefix is being summed at a time.
+ * Each prefix is a row of the output. The largest --limit rows are kept, and the others are added up.
  *
- * With --history, an etcd.c member sums the rows from its index. Any other endpoint sends all retained changes, which
- * are sorted by key and counted the same way. */
+ * The keys come from one of three functions, which all feed add_to_prefix_row():
+ *
+ *   count_current_keys()   without --history: paged Range requests
+ *   count_from_index()     --history: an etcd.c member sums the stored revisions from its index
+ *   count_from_changes()   --history elsewhere, or at a past revision: all retained changes, sorted by key */
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
@@ -49,10 +52,11 @@ static const char du_long[] =
 #define SORT_MEMORY ((size_t)16 << 20)
 
 struct du_usage {
-    uint64_t bytes;         /* of keys and values; with --history, of all rows */
-    uint64_t current_bytes; /* with --history: of the newest rows of existing keys */
+    uint64_t bytes;         /* of keys and values; with --history, of all stored revisions */
+    uint64_t current_bytes; /* with --history: of the newest revisions of existing keys */
     uint64_t keys;
-    uint64_t writes; /* since the keys were created; with --history, the number of rows */
+    uint64_t
+        writes; /* since the keys were created; with --history, the number of stored revisions */
 };
 
 struct row {
@@ -65,7 +69,7 @@ struct du {
     struct slice prefix;
     size_t depth;
     size_t limit;
-    bool has_history;
+    bool counts_history;
     struct row *rows; /* the last one is still being summed */
     size_t count;
     struct du_usage total;
@@ -115,8 +119,8 @@ static struct slice row_prefix(const struct du *du, struct slice key)
     return part.len > SLICE("/registry/").len && part.len < resource.len ? resource : part;
 }
 
-/* Keys must come in order. */
-static void count_key(struct du *du, struct slice key, const struct du_usage *usage)
+/* Adds a key's usage to the row of its prefix, and to the total. Keys must come in order. */
+static void add_to_prefix_row(struct du *du, struct slice key, const struct du_usage *usage)
 {
     struct slice prefix = row_prefix(du, key);
     if (du->count == 0 || !slice_eq(buf_slice(&du->rows[du->count - 1].prefix), prefix)) {
@@ -130,8 +134,8 @@ static void count_key(struct du *du, struct slice key, const struct du_usage *us
     usage_add(&du->total, usage);
 }
 
-/* Reads at *revision, and replaces a 0 there with the latest revision. */
-static int count_all(struct du *du, int64_t *revision)
+/* Counts the keys and values at *revision, and replaces a 0 there with the latest revision. */
+static int count_current_keys(struct du *du, int64_t *revision)
 {
     const Etcdserverpb__RangeResponse *page = NULL;
     struct progress progress = {.ctl = du->ctl, .unit = "keys"};
@@ -143,7 +147,7 @@ static int count_all(struct du *du, int64_t *revision)
             const Mvccpb__KeyValue *kv = page->kvs[i];
             const struct du_usage usage = {
                 .bytes = kv->key.len + kv->value.len, .keys = 1, .writes = (uint64_t)kv->version};
-            count_key(du, pb_bytes(kv->key), &usage);
+            add_to_prefix_row(du, pb_bytes(kv->key), &usage);
         }
         progress_show(&progress, du->total.keys, du->total.keys + pager.range.left);
     }
@@ -159,7 +163,7 @@ static int count_all(struct du *du, int64_t *revision)
 
 /* ---- history --------------------------------------------------------------------------------- */
 
-static void count_page(struct du *du, const Etcdcpb__PrefixesResponse *page)
+static void count_index_page(struct du *du, const Etcdcpb__PrefixesResponse *page)
 {
     for (size_t i = 0; i < page->n_prefixes; i++) {
         const Etcdcpb__PrefixSpace *row = page->prefixes[i];
@@ -167,12 +171,12 @@ static void count_page(struct du *du, const Etcdcpb__PrefixesResponse *page)
                                        .current_bytes = row->current_bytes,
                                        .keys = row->keys,
                                        .writes = row->revisions};
-        count_key(du, pb_bytes(row->prefix), &usage);
+        add_to_prefix_row(du, pb_bytes(row->prefix), &usage);
     }
 }
 
 /* Counts what an etcd.c member has in its index. Returns false with the failed call in *rpc. */
-static bool count_index(struct du *du, int64_t *revision_out, struct ctl_rpc *rpc)
+static bool count_from_index(struct du *du, int64_t *revision_out, struct ctl_rpc *rpc)
 {
     struct ctl *ctl = du->ctl;
     Etcdcpb__PrefixesRequest request = ETCDCPB__PREFIXES_REQUEST__INIT;
@@ -198,7 +202,7 @@ static bool count_index(struct du *du, int64_t *revision_out, struct ctl_rpc *rp
         is_ok = ctl__call(ctl, ctl->client, rpc);
         if (is_ok) {
             const Etcdcpb__PrefixesResponse *page = rpc->reply;
-            count_page(du, page);
+            count_index_page(du, page);
             buf_reset(&key);
             buf_append_slice(&key, pb_bytes(page->next_key));
             request.from_revision = page->next_revision;
@@ -220,8 +224,9 @@ struct change_sort {
     struct errbuf why;
 };
 
-/* An entry's number is the size of the row, as in state/mvcc/mvcc_space.h; negative for a tombstone. */
-static bool sort_change(void *ctx, const Mvccpb__Event *event)
+/* Adds an event to the sorter. The entry's number is the size of the revision in the database, as in
+ * state/mvcc/mvcc_space.h, and is negated for a tombstone. */
+static bool add_change_to_sorter(void *ctx, const Mvccpb__Event *event)
 {
     struct change_sort *sort = ctx;
     Mvccpb__KeyValue tombstone = MVCCPB__KEY_VALUE__INIT;
@@ -239,7 +244,8 @@ static bool sort_change(void *ctx, const Mvccpb__Event *event)
     return sort->err == ERR_OK;
 }
 
-/* The sort is stable, so the last entry of a key is its newest row. */
+/* Sums the sorted entries key by key. The sort is stable, so the last entry of a key is its newest revision, which
+ * decides whether the key still exists. */
 static FALLIBLE count_sorted(struct du *du, struct sorter *sorter, struct errbuf *why)
 {
     struct spool_entry entry;
@@ -249,7 +255,7 @@ static FALLIBLE count_sorted(struct du *du, struct sorter *sorter, struct errbuf
     while (err == ERR_OK) {
         err = sorter_next(sorter, &entry, why);
         if (usage.writes > 0 && (err != ERR_OK || !slice_eq(entry.key, buf_slice(&key)))) {
-            count_key(du, buf_slice(&key), &usage);
+            add_to_prefix_row(du, buf_slice(&key), &usage);
             usage = (struct du_usage){0};
         }
         if (err == ERR_OK) {
@@ -265,8 +271,9 @@ static FALLIBLE count_sorted(struct du *du, struct sorter *sorter, struct errbuf
     return err == ERR_EOF ? ERR_OK : err;
 }
 
-/* Reads up to *revision, and replaces a 0 there with the last revision that changed the prefix. */
-static int count_changes(struct du *du, int64_t *revision)
+/* Counts the retained changes up to *revision, and replaces a 0 there with the last revision that changed the
+ * prefix. */
+static int count_from_changes(struct du *du, int64_t *revision)
 {
     const struct spool_options options = {
         .env = du->ctl->env, .dir = scratch_parent(du->ctl), .memory_max = SORT_MEMORY};
@@ -274,7 +281,7 @@ static int count_changes(struct du *du, int64_t *revision)
     struct changes changes = {.key = du->prefix,
                               .is_prefix = true,
                               .until = *revision,
-                              .on_event = sort_change,
+                              .on_event = add_change_to_sorter,
                               .ctx = &sort};
     int code = changes_read(du->ctl, &changes);
     if (code == CTL_OK &&
@@ -290,13 +297,14 @@ static int count_history(struct du *du, int64_t *revision)
 {
     struct ctl_rpc rpc;
     if (*revision != 0) {
-        return count_changes(du, revision);
+        return count_from_changes(du, revision);
     }
-    if (count_index(du, revision, &rpc)) {
+    if (count_from_index(du, revision, &rpc)) {
         return CTL_OK;
     }
+    /* Fall back only if no page was counted yet, which would have set *revision. */
     if (rpc.status == GRPC_UNIMPLEMENTED && *revision == 0) {
-        return count_changes(du, revision);
+        return count_from_changes(du, revision);
     }
     return read_source_fail(du->ctl, rpc.error);
 }
@@ -318,13 +326,13 @@ static uint64_t estimate_history(const struct du *current, bool *is_exact_out)
     struct ctl_rpc rpc;
     int64_t revision = 0;
     du.rows = mem_array(2 * du.limit, sizeof(*du.rows));
-    *is_exact_out = count_index(&du, &revision, &rpc);
+    *is_exact_out = count_from_index(&du, &revision, &rpc);
     free_rows(&du);
     if (*is_exact_out) {
         return du.total.bytes - du.total.current_bytes;
     }
     if (current->prefix.len > 0 && current->total.writes <= 2 * current->total.keys) {
-        return 0; /* The rest of the database probably belongs to other prefixes. */
+        return 0; /* Few overwrites: the rest of the database probably belongs to other prefixes. */
     }
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     rpc = (struct ctl_rpc){
@@ -336,6 +344,7 @@ static uint64_t estimate_history(const struct du *current, bool *is_exact_out)
     return in_use > current->total.bytes ? in_use - current->total.bytes : 0;
 }
 
+/* Suggests --history if old revisions take more space than the current keys. */
 static void hint_at_history(const struct du *du)
 {
     bool is_exact = false;
@@ -368,7 +377,7 @@ static void show_line(const struct du *du, const struct du_usage *usage, struct 
     struct buf size = {0};
     struct buf resource = {0};
     humanize_bytes(usage->bytes, &size);
-    if (du->has_history) {
+    if (du->counts_history) {
         buf_printf(out, "%8s  ", buf_cstr(&size));
         buf_reset(&size);
         humanize_bytes(usage->current_bytes, &size);
@@ -389,8 +398,8 @@ static void show_line(const struct du *du, const struct du_usage *usage, struct 
 
 static void show_lines(const struct du *du, struct buf *out)
 {
-    buf_append_str(out, du->has_history ? "    SIZE   CURRENT       KEYS  REVISIONS  PREFIX\n"
-                                        : "    SIZE       KEYS     WRITES  PREFIX\n");
+    buf_append_str(out, du->counts_history ? "    SIZE   CURRENT       KEYS  REVISIONS  PREFIX\n"
+                                           : "    SIZE       KEYS     WRITES  PREFIX\n");
     for (size_t i = 0; i < du->count; i++) {
         show_line(du, &du->rows[i].usage, buf_slice(&du->rows[i].prefix), out);
     }
@@ -406,11 +415,11 @@ static void show_lines(const struct du *du, struct buf *out)
 static void json_usage(const struct du *du, const struct du_usage *usage, struct buf *out)
 {
     buf_printf(out, "\"bytes\":%llu,", (unsigned long long)usage->bytes);
-    if (du->has_history) {
+    if (du->counts_history) {
         buf_printf(out, "\"current_bytes\":%llu,", (unsigned long long)usage->current_bytes);
     }
     buf_printf(out, "\"keys\":%llu,\"%s\":%llu", (unsigned long long)usage->keys,
-               du->has_history ? "revisions" : "writes", (unsigned long long)usage->writes);
+               du->counts_history ? "revisions" : "writes", (unsigned long long)usage->writes);
 }
 
 static void json_row(const struct du *du, const struct row *row, struct buf *out)
@@ -465,15 +474,15 @@ static int du_run(const struct command_call *call)
     }
     struct du du = {.ctl = ctl, .prefix = prefix, .depth = (size_t)depth, .limit = (size_t)limit};
     du.rows = mem_array(2 * du.limit, sizeof(*du.rows));
-    du.has_history = pflag_bool(call->flags, "history");
-    bool is_present = revision == 0 && ctl->source == NULL;
-    code = du.has_history ? count_history(&du, &revision) : count_all(&du, &revision);
+    du.counts_history = pflag_bool(call->flags, "history");
+    bool is_latest_of_cluster = revision == 0 && ctl->source == NULL;
+    code = du.counts_history ? count_history(&du, &revision) : count_current_keys(&du, &revision);
     keep_largest(&du);
     if (code == CTL_OK && is_json) {
         show_json(&du, revision, &ctl->out);
     } else if (code == CTL_OK) {
         show_lines(&du, &ctl->out);
-        if (is_present && !du.has_history) {
+        if (is_latest_of_cluster && !du.counts_history) {
             ctl__flush(ctl);
             hint_at_history(&du);
         }

@@ -32,16 +32,16 @@ static const char export_long[] =
 struct export {
     struct ctl *ctl;
     bool is_yaml;
-    bool has_json_values;
-    bool has_details;
-    bool has_skipped_rule;
-    uint64_t count;
+    bool embeds_json_values;
+    bool prints_details;
+    bool has_skipped_rule; /* the note about skipped limits and quotas has been printed */
+    uint64_t count;        /* records written so far */
 };
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
 /* Returns true if a value is JSON that can be embedded in the output, and imported again byte for byte. */
-static bool is_json(struct slice value)
+static bool is_embeddable_json(struct slice value)
 {
     struct slice rest = value;
     struct slice found = SLICE_EMPTY;
@@ -65,13 +65,13 @@ static void write_json(const struct export *export, const Mvccpb__KeyValue *kv, 
     buf_append_str(out, export->count == 0 ? "[\n{" : ",\n{");
     readable_member("key", pb_bytes(kv->key), out);
     buf_append_byte(out, ',');
-    if (export->has_json_values && is_json(value)) {
+    if (export->embeds_json_values && is_embeddable_json(value)) {
         buf_append_str(out, "\"value_json\":");
         buf_append_slice(out, value);
     } else {
         readable_member("value", value, out);
     }
-    if (export->has_details) {
+    if (export->prints_details) {
         buf_printf(out, ",\"create_revision\":%lld,\"mod_revision\":%lld,\"version\":%lld",
                    (long long)kv->create_revision, (long long)kv->mod_revision,
                    (long long)kv->version);
@@ -87,7 +87,7 @@ static void write_json(const struct export *export, const Mvccpb__KeyValue *kv, 
 
 /* Returns true if text can be written as a YAML literal block and read back unchanged: it ends with exactly one
  * newline, and has no CR, no leading white space and no blank at the end of a line. */
-static bool is_block(struct slice text)
+static bool fits_literal_block(struct slice text)
 {
     if (text.len == 0 || memchr(text.data, '\n', text.len) == NULL ||
         memchr(text.data, '\r', text.len) != NULL || text.data[0] == ' ' || text.data[0] == '\t' ||
@@ -110,7 +110,7 @@ static void write_yaml_field(const char *start, const char *name, struct slice b
         buf_append_str(out, "_base64: \"");
         base64_encode(bytes, out);
         buf_append_str(out, "\"\n");
-    } else if (is_block(bytes)) {
+    } else if (fits_literal_block(bytes)) {
         buf_append_str(out, ": |\n");
         while (bytes.len > 0) {
             struct slice line;
@@ -131,7 +131,7 @@ static void write_yaml(const struct export *export, const Mvccpb__KeyValue *kv, 
     buf_append_str(out, export->count == 0 ? RECORDS_YAML_HEADER "\n" : "");
     write_yaml_field("- ", "key", pb_bytes(kv->key), out);
     write_yaml_field("  ", "value", pb_bytes(kv->value), out);
-    if (export->has_details) {
+    if (export->prints_details) {
         buf_printf(out, "  create_revision: %lld\n  mod_revision: %lld\n  version: %lld\n",
                    (long long)kv->create_revision, (long long)kv->mod_revision,
                    (long long)kv->version);
@@ -143,8 +143,8 @@ static void write_yaml(const struct export *export, const Mvccpb__KeyValue *kv, 
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-/* Writes the output so far. After a failed write nothing more may follow, because the end of the
- * export would make a text with a gap look complete. */
+/* Writes the buffered output, and fails if any write has failed. The export must then stop: its closing marker would
+ * make a file with a gap look complete. */
 static int flush_output(struct ctl *ctl)
 {
     const struct terminal *terminal = ctl->terminal;
@@ -165,6 +165,7 @@ static int write_all(struct export *export, struct slice prefix, int64_t revisio
     pager_init(&pager, ctl, prefix, revision);
     while (code == CTL_OK && (code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
         for (size_t i = 0; i < page->n_kvs; i++) {
+            /* The keys that store limits and quotas are skipped, with one note; --access exports them. */
             if (ctl__skips_rule(ctl, pb_bytes(page->kvs[i]->key), &export->has_skipped_rule)) {
                 continue;
             }
@@ -189,8 +190,8 @@ static int export_run(const struct command_call *call)
     struct ctl *ctl = ctl_of(call);
     struct export export = {.ctl = ctl,
                             .is_yaml = pflag_bool(call->flags, "yaml"),
-                            .has_json_values = pflag_bool(call->flags, "values-as-json"),
-                            .has_details = pflag_bool(call->flags, "details")};
+                            .embeds_json_values = pflag_bool(call->flags, "values-as-json"),
+                            .prints_details = pflag_bool(call->flags, "details")};
     int64_t revision = pflag_i64(call->flags, "rev");
     if (pflag_bool(call->flags, "access")) {
         return access_export_run(call);
@@ -202,7 +203,7 @@ static int export_run(const struct command_call *call)
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "export takes at most one prefix, and --rev must not be negative");
     }
-    if (export.is_yaml && export.has_json_values) {
+    if (export.is_yaml && export.embeds_json_values) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--values-as-json cannot be combined with --yaml");
     }
     struct slice prefix =

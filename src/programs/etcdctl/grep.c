@@ -1,5 +1,9 @@
 /* grep: searches key names and values (programs/search/search.h) with the conventions of GNU grep. A key takes
- * the place of a file. docs/operations/search.md lists the differences. */
+ * the place of a file. docs/operations/search.md lists the differences.
+ *
+ * Keys are read page by page at one revision, and search_key() prints the hits of each. The data of Kubernetes
+ * Secrets is masked by default, and encrypted values cannot be searched. If either may have changed the result, the
+ * command reports an omission (outcome_omit()), which makes its exit status 7. */
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
 #include "programs/common/outcome.h"
@@ -61,7 +65,7 @@ static const char grep_long[] =
 #define GREP_NO_MATCH 1
 #define GREP_ERROR 2
 
-/* Each key that cannot be searched takes about a second, so the search ends after this many. */
+/* The search ends after this many keys have exceeded their work limit, because each takes about a second. */
 #define SKIPPED_MAX 10
 /* Output is written after each page, and when it reaches this size. */
 #define OUTPUT_BYTES_MAX ((size_t)64 * 1024)
@@ -69,7 +73,14 @@ static const char grep_long[] =
 #define PROGRESS_WORK (SEARCH_KEY_WORK_MAX / 10)
 #define ERROR_KEY_COLUMNS 200
 
-enum grep_output { GREP_LINES, GREP_COUNTS, GREP_MATCHING_KEYS, GREP_OTHER_KEYS, GREP_NOTHING };
+/* What is printed: by default, with -c, -l, -L and -q. */
+enum grep_output {
+    GREP_LINES,
+    GREP_COUNTS,
+    GREP_MATCHING_KEYS,
+    GREP_NONMATCHING_KEYS,
+    GREP_NOTHING
+};
 
 struct grep {
     struct ctl *ctl;
@@ -84,10 +95,10 @@ struct grep {
     bool shows_binary;
     bool is_json;
     bool has_match;
-    uint64_t scanned;
-    uint64_t skipped;
-    uint64_t masked;    /* keys whose result masking has changed */
-    uint64_t encrypted; /* keys whose result may depend on their plain text */
+    uint64_t keys_searched;
+    uint64_t keys_too_costly;
+    uint64_t masked_keys;    /* keys whose result masking has changed */
+    uint64_t encrypted_keys; /* keys whose result may depend on their plain text */
 };
 
 /* ---- output ---------------------------------------------------------------------------------- */
@@ -124,6 +135,7 @@ static void end_record(struct grep *grep)
     }
 }
 
+/* Prints one hit. Line number 0 stands for the key's name. */
 static void print_hit(struct grep *grep, const Mvccpb__KeyValue *kv, const struct search_hit *hit)
 {
     struct buf *out = &grep->ctl->out;
@@ -144,21 +156,22 @@ static void print_hit(struct grep *grep, const Mvccpb__KeyValue *kv, const struc
     end_record(grep);
 }
 
-static void print_summary(struct grep *grep, const Mvccpb__KeyValue *kv, uint64_t count)
+/* Prints a key's line for -c, -l or -L, given its number of hits. */
+static void print_key_summary(struct grep *grep, const Mvccpb__KeyValue *kv, uint64_t count)
 {
     if (grep->output == GREP_COUNTS && count > 0) {
         begin_record(grep, kv);
         buf_append_str(&grep->ctl->out, grep->is_json ? ",\"count\":" : ":");
         buf_append_u64(&grep->ctl->out, count);
         end_record(grep);
-    } else if (grep->output == (count > 0 ? GREP_MATCHING_KEYS : GREP_OTHER_KEYS)) {
+    } else if (grep->output == (count > 0 ? GREP_MATCHING_KEYS : GREP_NONMATCHING_KEYS)) {
         begin_record(grep, kv);
         end_record(grep);
     }
 }
 
-/* Call this before a message. */
-static void clear_terminal(struct grep *grep)
+/* Writes the pending results and erases the progress line, so that a message can follow. */
+static void flush_and_end_progress(struct grep *grep)
 {
     flush_output(grep);
     progress_end(&grep->progress);
@@ -166,6 +179,7 @@ static void clear_terminal(struct grep *grep)
 
 /* ---- errors of the cluster ------------------------------------------------------------------- */
 
+/* Appends the prefixes that a role may read, one per line. */
 static void append_readable_ranges(struct ctl *ctl, char *role, struct buf *out)
 {
     Etcdserverpb__AuthRoleGetRequest *request =
@@ -186,8 +200,8 @@ static void append_readable_ranges(struct ctl *ctl, char *role, struct buf *out)
     }
 }
 
-/* The list of prefixes is only a hint, so it is left out if the roles cannot be read. */
-static void explain_denial(struct grep *grep, const char *error)
+/* Prints a permission error. If the user's roles are readable, it suggests prefixes that the user may read. */
+static void fail_with_readable_prefixes(struct grep *grep, const char *error)
 {
     struct ctl *ctl = grep->ctl;
     struct buf prefixes = {0};
@@ -211,20 +225,20 @@ static void explain_denial(struct grep *grep, const char *error)
     buf_fini(&prefixes);
 }
 
-static void explain_failure(struct grep *grep, const struct pager *pager)
+static void report_read_failure(struct grep *grep, const struct pager *pager)
 {
-    clear_terminal(grep);
+    flush_and_end_progress(grep);
     if (strstr(pager->error, status_text(STATUS_PERMISSION_DENIED)) != NULL) {
-        explain_denial(grep, pager->error);
+        fail_with_readable_prefixes(grep, pager->error);
     } else {
         (void)read_source_fail(grep->ctl, pager->error);
     }
-    if (grep->scanned > 0) {
+    if (grep->keys_searched > 0) {
         outcome_omit(
             grep->ctl,
             "the results are incomplete: %llu of %llu keys were searched at revision %lld.",
-            (unsigned long long)grep->scanned,
-            (unsigned long long)grep->scanned + pager->range.left,
+            (unsigned long long)grep->keys_searched,
+            (unsigned long long)grep->keys_searched + pager->range.left,
             (long long)pager->range.revision);
     }
 }
@@ -233,13 +247,13 @@ static void explain_failure(struct grep *grep, const struct pager *pager)
 
 /* Counts the key if encryption or masking may have affected its result. A Secret with the same number of hits when
  * unmasked does not count, so that searches of a Kubernetes cluster usually succeed. */
-static void check_hidden_data(struct grep *grep, const Mvccpb__KeyValue *kv, uint64_t count)
+static void count_if_data_hidden(struct grep *grep, const Mvccpb__KeyValue *kv, uint64_t count)
 {
     struct search_hit hit;
     struct errbuf why;
     uint64_t unmasked = 0;
     enum err err = ERR_OK;
-    grep->encrypted += grep->search.is_encrypted && !grep->search.options.is_raw;
+    grep->encrypted_keys += grep->search.is_encrypted && !grep->search.options.is_raw;
     if (!grep->search.is_masked) {
         return;
     }
@@ -247,15 +261,17 @@ static void check_hidden_data(struct grep *grep, const Mvccpb__KeyValue *kv, uin
     while (unmasked <= count && (err = search_next(&grep->unmasked, &hit, &why)) == ERR_OK) {
         unmasked++;
     }
-    grep->masked += unmasked != count || err == ERR_TOO_LARGE;
+    grep->masked_keys += unmasked != count || err == ERR_TOO_LARGE;
 }
 
+/* Searches one key's name and value, and prints the result. ERR_TOO_LARGE means that the key has exceeded its work
+ * limit. */
 static void search_key(struct grep *grep, const Mvccpb__KeyValue *kv)
 {
     struct search_hit hit;
     struct errbuf why;
     uint64_t count = 0;
-    bool is_text = grep->shows_binary || grep->is_json;
+    bool prints_lines = grep->shows_binary || grep->is_json;
     enum err err = ERR_OK;
     search_begin(&grep->search, pb_bytes(kv->key), pb_bytes(kv->value));
     while (count < grep->lines_max && (err = search_next(&grep->search, &hit, &why)) == ERR_OK) {
@@ -263,30 +279,31 @@ static void search_key(struct grep *grep, const Mvccpb__KeyValue *kv)
         if (grep->output != GREP_LINES) {
             continue;
         }
-        if (hit.line_number > 0 && !is_text && search_is_binary(&grep->search)) {
+        if (hit.line_number > 0 && !prints_lines && search_is_binary(&grep->search)) {
             begin_record(grep, kv);
             buf_append_str(&grep->ctl->out, ": binary value matches");
             end_record(grep);
             break;
         }
-        is_text = is_text || hit.line_number > 0;
+        /* The value has turned out to be text, so its further hits need no test. */
+        prints_lines = prints_lines || hit.line_number > 0;
         print_hit(grep, kv, &hit);
     }
     grep->has_match = grep->has_match || count > 0;
-    grep->scanned++;
+    grep->keys_searched++;
     if (err == ERR_EOF) {
-        check_hidden_data(grep, kv, count);
+        count_if_data_hidden(grep, kv, count);
     }
     if (err != ERR_TOO_LARGE) {
-        print_summary(grep, kv, count);
+        print_key_summary(grep, kv, count);
         return;
     }
     struct buf key = {0};
     readable_line(pb_bytes(kv->key), ERROR_KEY_COLUMNS, &key);
-    clear_terminal(grep);
+    flush_and_end_progress(grep);
     outcome_omit(grep->ctl, "cannot search all of %s: %s.", buf_cstr(&key), why.text);
     buf_fini(&key);
-    if (++grep->skipped == SKIPPED_MAX) {
+    if (++grep->keys_too_costly == SKIPPED_MAX) {
         outcome_omit(grep->ctl, "the search has stopped after %d such keys.", SKIPPED_MAX);
     }
     ctl__flush(grep->ctl);
@@ -300,8 +317,8 @@ static bool has_output_failed(const struct grep *grep)
 
 static bool is_finished(const struct grep *grep)
 {
-    return (grep->output == GREP_NOTHING && grep->has_match) || grep->skipped == SKIPPED_MAX ||
-           has_output_failed(grep);
+    return (grep->output == GREP_NOTHING && grep->has_match) ||
+           grep->keys_too_costly == SKIPPED_MAX || has_output_failed(grep);
 }
 
 static void search_page(struct grep *grep, const Etcdserverpb__RangeResponse *page, uint64_t total)
@@ -312,28 +329,28 @@ static void search_page(struct grep *grep, const Etcdserverpb__RangeResponse *pa
         if (grep->search.work - reported_work > PROGRESS_WORK) {
             reported_work = grep->search.work;
             flush_output(grep);
-            progress_show(&grep->progress, grep->scanned, total);
+            progress_show(&grep->progress, grep->keys_searched, total);
             /* With --backup, the loop handles Ctrl-C. */
             loop_turn(grep->ctl->loop, false);
         }
     }
     flush_output(grep);
-    progress_show(&grep->progress, grep->scanned, total);
+    progress_show(&grep->progress, grep->keys_searched, total);
 }
 
 static void report_hidden_data(const struct grep *grep)
 {
-    if (grep->masked > 0) {
+    if (grep->masked_keys > 0) {
         outcome_omit(grep->ctl,
                      "Secrets whose masked data would change the result: %" PRIu64
                      "; add --show-secrets to search it.",
-                     grep->masked);
+                     grep->masked_keys);
     }
-    if (grep->encrypted > 0) {
+    if (grep->encrypted_keys > 0) {
         outcome_omit(grep->ctl,
                      "values that are encrypted at rest, and cannot be searched: %" PRIu64
                      "; --raw searches them as stored.",
-                     grep->encrypted);
+                     grep->encrypted_keys);
     }
 }
 
@@ -346,10 +363,10 @@ static int search_all(struct grep *grep, int64_t revision)
     pager.range.keys_only = !grep->search.options.in_values;
     pager.is_silent = true;
     while (!is_finished(grep) && (code = pager_next(&pager, &page)) == CTL_OK && page != NULL) {
-        search_page(grep, page, grep->scanned + page->n_kvs + pager.range.left);
+        search_page(grep, page, grep->keys_searched + page->n_kvs + pager.range.left);
     }
     if (code != CTL_OK) {
-        explain_failure(grep, &pager);
+        report_read_failure(grep, &pager);
     }
     progress_end(&grep->progress);
     pager_fini(&pager);
@@ -378,7 +395,8 @@ static bool is_format(const struct pflag *write_out, const char *word)
     return false;
 }
 
-/* Rewrites a group of short flags such as -iw. Returns true if the next word is the value of its last flag. */
+/* Replaces w with W in a group of short flags such as -iw, unless an output format follows. Returns true if the next
+ * word is the value of the group's last flag. */
 static bool rewrite_short_flags(const struct pflag_set *flags, char *word, const char *next)
 {
     for (char *letter = word + 1; *letter != 0 && *letter != '='; letter++) {
@@ -393,7 +411,8 @@ static bool rewrite_short_flags(const struct pflag_set *flags, char *word, const
     return false;
 }
 
-/* -w is both grep's --word-regexp and etcdctl's --write-out. It is the latter if a format follows. */
+/* Rewrites -w to -W (--word-regexp) unless an output format follows, because -w is also etcdctl's --write-out. It
+ * skips the words that are values of flags. */
 static void rewrite_arguments(const struct command_call *call, const char **words)
 {
     struct arena *arena = &ctl_of(call)->arena;
@@ -430,8 +449,9 @@ static int read_patterns(struct grep *grep, const struct pflag_set *flags,
                          struct matcher_options *out)
 {
     const struct pflag *given = pflag_find(flags, SLICE("regexp"));
-    size_t used = given->changed ? 0 : 1;
-    if (pflag_narg(flags) < used || pflag_narg(flags) > used + 1) {
+    /* Without -e, the first argument is the pattern. The prefix may follow. */
+    size_t pattern_args = given->changed ? 0 : 1;
+    if (pflag_narg(flags) < pattern_args || pflag_narg(flags) > pattern_args + 1) {
         return ctl__fail(grep->ctl, GREP_ERROR, "grep takes a pattern and at most one prefix%s",
                          pflag_changed(flags, "write-out") && pflag_narg(flags) == 0
                              ? "; to search for the name of a format as a word, use -W"
@@ -444,7 +464,8 @@ static int read_patterns(struct grep *grep, const struct pflag_set *flags,
         patterns[i] = slice_str(texts[i]);
     }
     out->patterns = patterns;
-    grep->prefix = pflag_narg(flags) > used ? slice_str(pflag_arg(flags, used)) : SLICE_EMPTY;
+    grep->prefix =
+        pflag_narg(flags) > pattern_args ? slice_str(pflag_arg(flags, pattern_args)) : SLICE_EMPTY;
     return read_syntax(grep->ctl, flags, &out->syntax);
 }
 
@@ -469,7 +490,7 @@ static int read_flags(struct grep *grep, const struct pflag_set *flags)
     }
     grep->output = pflag_bool(flags, "quiet")                 ? GREP_NOTHING
                    : pflag_bool(flags, "files-with-matches")  ? GREP_MATCHING_KEYS
-                   : pflag_bool(flags, "files-without-match") ? GREP_OTHER_KEYS
+                   : pflag_bool(flags, "files-without-match") ? GREP_NONMATCHING_KEYS
                    : pflag_bool(flags, "count")               ? GREP_COUNTS
                                                               : GREP_LINES;
     int64_t lines_max = pflag_i64(flags, "max-count");

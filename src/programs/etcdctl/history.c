@@ -1,4 +1,8 @@
-/* `etcdctl history` prints the retained changes of a key or a prefix. */
+/* `etcdctl history` prints the retained changes of a key or a prefix.
+ *
+ * Each change is formatted as it arrives, and printed immediately. With --limit, a heap buffers the newest ones
+ * until all have been read. With --audit-log, a first pass over the changes collects their revisions, and the audit
+ * logs are searched for their authors; the second pass prints. */
 #include "codec/proto/pb.h"
 #include "programs/common/audit_log.h"
 #include "programs/common/backup_read.h"
@@ -51,7 +55,7 @@ static const char history_long[] =
 #define VALUE_COLUMNS 60
 #define WHO_COLUMNS 30
 /* With --limit, the command fails if the buffered output exceeds this size. */
-#define KEPT_BYTES_MAX ((size_t)256 * 1024 * 1024)
+#define BUFFERED_BYTES_MAX ((size_t)256 * 1024 * 1024)
 /* Output is written in pieces of this size, because a system call costs more than a line. */
 #define FLUSH_BYTES ((size_t)32 * 1024)
 
@@ -59,42 +63,44 @@ struct history {
     struct ctl *ctl;
     bool is_prefix;
     bool is_json;
-    bool has_diff;
+    bool shows_diff;
     struct diff_options diff;
     int64_t since;               /* the first revision that is wanted; 0: the oldest */
     int64_t until;               /* the last one; 0: the latest */
     struct revision_times times; /* of the revisions, where the server knows them */
     int64_t shown_second;        /* the time in shown_time, in Unix seconds */
     struct buf shown_time;       /* cached, because formatting a time is slow */
-    bool has_who;
+    bool shows_authors;
     struct audit_log who; /* with --audit-log */
-    /* With --limit, the newest changes are buffered in `kept`, already formatted, until all have been read. */
+    /* With --limit, the newest changes are buffered in a heap, already formatted, until all have been read. */
     int64_t limit;
-    struct heap kept;
-    uint64_t arrivals;
-    size_t kept_bytes;
-    bool is_too_large;
-    uint64_t unknown_authors;  /* among the changes that were printed */
-    uint64_t timeless_changes; /* changes without a time whose authors are looked up */
+    struct heap buffered;
+    uint64_t arrivals; /* number of changes received */
+    size_t buffered_bytes;
+    bool is_too_large;             /* the buffer has exceeded BUFFERED_BYTES_MAX */
+    uint64_t unknown_authors;      /* among the changes that were printed */
+    uint64_t changes_without_time; /* changes without a time whose authors are looked up */
 };
 
-struct kept {
+/* One formatted change in history->buffered. */
+struct buffered {
     struct heap_node node;
     int64_t revision;
     uint64_t arrival; /* orders the changes of one revision */
     struct buf text;
 };
 
-/* The changes that survive a compaction arrive in key order, so arrival alone does not give the age. */
+/* Orders changes by revision, and then by arrival. Arrival alone is not enough: the changes that survive a
+ * compaction arrive in key order. */
 static bool is_older(const struct heap_node *a, const struct heap_node *b)
 {
-    const struct kept *left = CONTAINER_OF_CONST(a, struct kept, node);
-    const struct kept *right = CONTAINER_OF_CONST(b, struct kept, node);
+    const struct buffered *left = CONTAINER_OF_CONST(a, struct buffered, node);
+    const struct buffered *right = CONTAINER_OF_CONST(b, struct buffered, node);
     return left->revision != right->revision ? left->revision < right->revision
                                              : left->arrival < right->arrival;
 }
 
-static const char *verb(const Mvccpb__Event *event)
+static const char *change_name(const Mvccpb__Event *event)
 {
     return event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE ? "delete"
            : event->kv->version == 1                        ? "create"
@@ -154,19 +160,20 @@ static void show_time(struct history *history, int64_t revision, struct buf *out
     }
 }
 
-static size_t who_columns(const struct history *history)
+static size_t author_columns(const struct history *history)
 {
     size_t widest = MIN(history->who.columns, WHO_COLUMNS);
     return MAX(widest, strlen("WHO"));
 }
 
-static void show_who(const struct history *history, int64_t revision, struct buf *out)
+/* Appends the WHO column: the author, "-" for an expired lease, or "?" if the audit logs do not have the change. */
+static void show_author(const struct history *history, int64_t revision, struct buf *out)
 {
     const char *who = audit_log_who(&history->who, revision);
     size_t start = out->len;
     readable_line(slice_str(who == NULL ? "?" : who[0] == '\0' ? "-" : who), WHO_COLUMNS, out);
     size_t columns = width_of(slice_skip(buf_slice(out), start));
-    size_t wanted = who_columns(history);
+    size_t wanted = author_columns(history);
     buf_printf(out, "%*s  ", columns < wanted ? (int)(wanted - columns) : 0, "");
 }
 
@@ -177,10 +184,10 @@ static void show_line(struct history *history, const Mvccpb__Event *event, struc
     if (has_times(history)) {
         show_time(history, kv->mod_revision, out);
     }
-    if (history->has_who) {
-        show_who(history, kv->mod_revision, out);
+    if (history->shows_authors) {
+        show_author(history, kv->mod_revision, out);
     }
-    buf_append_str(out, verb(event));
+    buf_append_str(out, change_name(event));
     buf_append_str(out, "  ");
     if (event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE) {
         buf_append_str(out, "      -  ");
@@ -194,14 +201,14 @@ static void show_line(struct history *history, const Mvccpb__Event *event, struc
     }
     if (history->is_prefix) {
         buf_append_str(out, "  ");
-        readable_line(pb_bytes(kv->key), history->has_diff ? SIZE_MAX : KEY_COLUMNS, out);
+        readable_line(pb_bytes(kv->key), history->shows_diff ? SIZE_MAX : KEY_COLUMNS, out);
     }
-    if (event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE && !history->has_diff) {
+    if (event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE && !history->shows_diff) {
         buf_append_str(out, "  ");
         readable_line(pb_bytes(kv->value), VALUE_COLUMNS, out);
     }
     end_line(out);
-    if (history->has_diff) {
+    if (history->shows_diff) {
         diff_values(pb_bytes(kv->key),
                     event->prev_kv == NULL ? SLICE_EMPTY : pb_bytes(event->prev_kv->value),
                     pb_bytes(kv->value), history->diff, out);
@@ -225,10 +232,10 @@ static void show_json(struct history *history, const Mvccpb__Event *event, struc
     if (who != NULL && who[0] != '\0') {
         readable_member("who", slice_str(who), out);
         buf_append_byte(out, ',');
-    } else if (history->has_who) {
+    } else if (history->shows_authors) {
         buf_append_str(out, who == NULL ? "\"who_unknown\":true," : "\"lease_expired\":true,");
     }
-    buf_printf(out, "\"change\":\"%s\",", verb(event));
+    buf_printf(out, "\"change\":\"%s\",", change_name(event));
     readable_member("key", pb_bytes(kv->key), out);
     if (event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE) {
         buf_printf(out, ",\"create_revision\":%lld,\"version\":%lld,",
@@ -238,7 +245,7 @@ static void show_json(struct history *history, const Mvccpb__Event *event, struc
         }
         readable_member("value", pb_bytes(kv->value), out);
     }
-    if (history->has_diff && event->prev_kv != NULL) {
+    if (history->shows_diff && event->prev_kv != NULL) {
         buf_append_byte(out, ',');
         readable_member("previous_value", pb_bytes(event->prev_kv->value), out);
     }
@@ -247,47 +254,49 @@ static void show_json(struct history *history, const Mvccpb__Event *event, struc
 
 static void drop_oldest(struct history *history)
 {
-    struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);
-    heap_remove(&history->kept, &kept->node);
-    history->kept_bytes -= kept->text.len;
-    buf_fini(&kept->text);
-    mem_free(kept);
+    struct buffered *buffered = CONTAINER_OF(heap_min(&history->buffered), struct buffered, node);
+    heap_remove(&history->buffered, &buffered->node);
+    history->buffered_bytes -= buffered->text.len;
+    buf_fini(&buffered->text);
+    mem_free(buffered);
 }
 
-static void note_printed(struct history *history, int64_t revision)
+/* Counts a printed change whose author is unknown, and writes the output once enough has collected. */
+static void after_change_printed(struct history *history, int64_t revision)
 {
-    history->unknown_authors += history->has_who && audit_log_who(&history->who, revision) == NULL;
+    history->unknown_authors +=
+        history->shows_authors && audit_log_who(&history->who, revision) == NULL;
     if (history->ctl->out.len >= FLUSH_BYTES) {
         ctl__flush(history->ctl);
     }
 }
 
-static bool history_on_event(void *ctx, const Mvccpb__Event *event)
+static bool print_or_buffer_change(void *ctx, const Mvccpb__Event *event)
 {
     struct history *history = ctx;
-    struct kept *kept = history->limit > 0 ? NEW(struct kept) : NULL;
-    struct buf *out = kept == NULL ? &history->ctl->out : &kept->text;
+    struct buffered *buffered = history->limit > 0 ? NEW(struct buffered) : NULL;
+    struct buf *out = buffered == NULL ? &history->ctl->out : &buffered->text;
     if (history->is_json) {
         show_json(history, event, out);
     } else {
         show_line(history, event, out);
     }
-    if (kept == NULL) {
-        note_printed(history, event->kv->mod_revision);
+    if (buffered == NULL) {
+        after_change_printed(history, event->kv->mod_revision);
         return true;
     }
-    kept->revision = event->kv->mod_revision;
-    kept->arrival = history->arrivals++;
-    heap_push(&history->kept, &kept->node);
-    history->kept_bytes += kept->text.len;
-    if (history->kept.count > (uint64_t)history->limit) {
+    buffered->revision = event->kv->mod_revision;
+    buffered->arrival = history->arrivals++;
+    heap_push(&history->buffered, &buffered->node);
+    history->buffered_bytes += buffered->text.len;
+    if (history->buffered.count > (uint64_t)history->limit) {
         drop_oldest(history);
     }
-    history->is_too_large = history->kept_bytes > KEPT_BYTES_MAX;
+    history->is_too_large = history->buffered_bytes > BUFFERED_BYTES_MAX;
     return !history->is_too_large;
 }
 
-static int check(struct ctl *ctl, const struct pflag_set *flags)
+static int check_flags(struct ctl *ctl, const struct pflag_set *flags)
 {
     bool is_prefix = pflag_bool(flags, "prefix");
     bool has_files = pflag_changed(flags, "audit-log");
@@ -319,13 +328,14 @@ static int read_since(struct history *history, const char *text)
     return revision_times_find(history->ctl, text, REVISION_TIMES_SINCE, &history->since);
 }
 
-static bool want_who(void *ctx, const Mvccpb__Event *event)
+/* First pass: registers a change's revision and approximate time, for audit_log_read() to look for. */
+static bool request_author(void *ctx, const Mvccpb__Event *event)
 {
     struct history *history = ctx;
     int64_t now_ms = env_now_wall(history->ctl->env) / (int64_t)NS_PER_MS;
     int64_t ms = 0;
     bool has_time = revision_times_of(&history->times, event->kv->mod_revision, &ms);
-    history->timeless_changes += !has_time;
+    history->changes_without_time += !has_time;
     audit_log_want(&history->who, event->kv->mod_revision,
                    event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE, ms,
                    has_time ? timeline_window_ms(now_ms - ms) : 0);
@@ -334,17 +344,17 @@ static bool want_who(void *ctx, const Mvccpb__Event *event)
 
 /* Handles --audit-log: reads the changes once to collect their revisions, and then the files. Arguments after the key
  * are audit logs too, because a shell expands a pattern to several arguments. */
-static int read_who(struct history *history, const struct pflag_set *flags)
+static int read_authors(struct history *history, const struct pflag_set *flags)
 {
     const struct pflag *given = pflag_find(flags, SLICE("audit-log"));
     struct changes changes = {.key = slice_str(pflag_arg(flags, 0)),
                               .is_prefix = history->is_prefix,
                               .since = history->since,
                               .until = history->until,
-                              .on_event = want_who,
+                              .on_event = request_author,
                               .ctx = history};
-    history->has_who = given->changed;
-    int code = history->has_who ? changes_read(history->ctl, &changes) : CTL_OK;
+    history->shows_authors = given->changed;
+    int code = history->shows_authors ? changes_read(history->ctl, &changes) : CTL_OK;
     history->who.cluster_id = changes.cluster_id;
     if (code == CTL_OK) {
         code = audit_log_read(history->ctl, &history->who, given->list.items, given->list.count);
@@ -356,7 +366,8 @@ static int read_who(struct history *history, const struct pflag_set *flags)
     return code;
 }
 
-/* `first` is the earliest revision whose changes were requested. */
+/* Reports what the output lacks: gaps of a backup, compacted changes, and unknown authors. `first` is the earliest
+ * revision whose changes were requested. */
 static void report_omissions(const struct history *history, int64_t first,
                              const struct changes *changes)
 {
@@ -375,11 +386,11 @@ static void report_omissions(const struct history *history, int64_t first,
     } else if (compacted > first) {
         outcome_note(ctl, "the history before revision %" PRId64 " is compacted.", compacted);
     }
-    if (history->timeless_changes > 0) {
+    if (history->changes_without_time > 0) {
         outcome_omit(ctl,
                      "%" PRIu64 " of these changes have no time, as after a restore, so their "
                      "authors may be from another history of the cluster.",
-                     history->timeless_changes);
+                     history->changes_without_time);
     }
     if (history->unknown_authors > 0) {
         outcome_omit(ctl,
@@ -389,24 +400,24 @@ static void report_omissions(const struct history *history, int64_t first,
     }
 }
 
-static int read_changes(struct history *history, const struct pflag_set *flags)
+static int print_changes(struct history *history, const struct pflag_set *flags)
 {
     struct ctl *ctl = history->ctl;
     struct changes changes = {.key = slice_str(pflag_arg(flags, 0)),
                               .is_prefix = history->is_prefix,
                               .since = history->since,
                               .until = history->until,
-                              .with_prev = history->has_diff,
-                              .on_event = history_on_event,
+                              .with_prev = history->shows_diff,
+                              .on_event = print_or_buffer_change,
                               .ctx = history};
     if (!history->is_json) {
         buf_printf(&ctl->out, "%*s  %s", revision_columns(history), "REVISION",
                    has_times(history) ? "TIME                       " : "");
-        if (history->has_who) {
-            buf_printf(&ctl->out, "%-*s  ", (int)who_columns(history), "WHO");
+        if (history->shows_authors) {
+            buf_printf(&ctl->out, "%-*s  ", (int)author_columns(history), "WHO");
         }
         buf_printf(&ctl->out, "CHANGE  VERSION  LEASE           %s%s",
-                   history->is_prefix ? "  KEY" : "", history->has_diff ? "" : "  VALUE");
+                   history->is_prefix ? "  KEY" : "", history->shows_diff ? "" : "  VALUE");
         end_line(&ctl->out);
     }
     int code = changes_read(ctl, &changes);
@@ -414,21 +425,23 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
         code = ctl__fail(
             ctl, CTL_ERROR,
             "the requested history exceeds the memory limit of %zu MiB; use a lower --limit",
-            KEPT_BYTES_MAX >> 20);
+            BUFFERED_BYTES_MAX >> 20);
     }
     /* If --limit is reached, nothing before the oldest buffered change was requested. */
-    int64_t first = history->limit > 0 && history->kept.count == (uint64_t)history->limit
-                        ? CONTAINER_OF(heap_min(&history->kept), struct kept, node)->revision
-                        : history->since;
-    while (history->kept.count > 0) {
-        struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);
+    int64_t first =
+        history->limit > 0 && history->buffered.count == (uint64_t)history->limit
+            ? CONTAINER_OF(heap_min(&history->buffered), struct buffered, node)->revision
+            : history->since;
+    while (history->buffered.count > 0) {
+        struct buffered *buffered =
+            CONTAINER_OF(heap_min(&history->buffered), struct buffered, node);
         if (code == CTL_OK) {
-            buf_append_slice(&ctl->out, buf_slice(&kept->text));
-            note_printed(history, kept->revision);
+            buf_append_slice(&ctl->out, buf_slice(&buffered->text));
+            after_change_printed(history, buffered->revision);
         }
         drop_oldest(history);
     }
-    heap_fini(&history->kept);
+    heap_fini(&history->buffered);
     ctl__flush(ctl);
     if (code == CTL_OK) {
         report_omissions(history, first, &changes);
@@ -441,13 +454,13 @@ static int history_run(const struct command_call *call)
     struct ctl *ctl = ctl_of(call);
     struct history history = {.ctl = ctl,
                               .is_prefix = pflag_bool(call->flags, "prefix"),
-                              .has_diff = pflag_bool(call->flags, "diff"),
+                              .shows_diff = pflag_bool(call->flags, "diff"),
                               .limit = pflag_i64(call->flags, "limit")};
     history.diff = (struct diff_options){.context = (size_t)pflag_i64(call->flags, "unified"),
                                          .show_secrets = pflag_bool(call->flags, "show-secrets")};
-    heap_init(&history.kept, is_older);
+    heap_init(&history.buffered, is_older);
     outcome_follow_lines(ctl);
-    int code = check(ctl, call->flags);
+    int code = check_flags(ctl, call->flags);
     if (code == CTL_OK) {
         struct slice key = slice_str(pflag_arg(call->flags, 0));
         backup_read_want(
@@ -473,10 +486,10 @@ static int history_run(const struct command_call *call)
         code = revision_times_load(ctl, &history.times);
     }
     if (code == CTL_OK) {
-        code = read_who(&history, call->flags);
+        code = read_authors(&history, call->flags);
     }
     if (code == CTL_OK) {
-        code = read_changes(&history, call->flags);
+        code = print_changes(&history, call->flags);
     }
     audit_log_fini(&history.who);
     buf_fini(&history.shown_time);

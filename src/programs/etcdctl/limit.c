@@ -1,4 +1,6 @@
-/* The commands `etcdctl limit set`, `list` and `del`. */
+/* The commands `etcdctl limit set`, `list` and `del`.
+ *
+ * A limit is stored as a rule (state/rule.h). This file parses the client that it applies to; rules.c does the rest. */
 #include "programs/etcdctl/rules.h"
 
 #include "programs/common/outcome.h"
@@ -27,7 +29,8 @@ static const char limit_set_long[] =
 
 static const char *const limit_scopes[] = {"user", "address", "default", NULL};
 
-static int read_client(const struct command_call *call, struct rule *rule)
+/* Sets the rule's scope and subject from the arguments `user NAME`, `address RANGE` or `default`. */
+static int parse_limit_subject(const struct command_call *call, struct rule *rule)
 {
     struct ctl *ctl = ctl_of(call);
     size_t count = pflag_narg(call->flags);
@@ -58,14 +61,14 @@ static int read_client(const struct command_call *call, struct rule *rule)
 static int limit_set_run(const struct command_call *call)
 {
     struct rule rule = {0};
-    int code = read_client(call, &rule);
+    int code = parse_limit_subject(call, &rule);
     return code == CTL_OK ? ctl__rule_set(call, &rule) : code;
 }
 
 static int limit_del_run(const struct command_call *call)
 {
     struct rule rule = {0};
-    int code = read_client(call, &rule);
+    int code = parse_limit_subject(call, &rule);
     return code == CTL_OK ? ctl__rule_delete(call, &rule) : code;
 }
 

@@ -1,3 +1,6 @@
+/* Surveys the members: requests the status of each, and the Report of those that run etcd.c. A struct health_member,
+ * here `row`, has the result for one member: its entry in the member list, the request to its endpoint (`probe`;
+ * NULL if there was none), and its `status` (NULL unless that member has responded). */
 #include "programs/etcdctl/member_status.h"
 
 #include "base/replica_id.h"
@@ -9,8 +12,8 @@
 /* The default of --leader-priority. Priorities are shown only if some voter has a different one. */
 #define DEFAULT_PRIORITY 1
 
-/* Returns NULL unless the member is a voter that supports priorities. */
-static const Etcdcpb__Leadership *leadership_of(const struct health_member *row)
+/* Returns a member's --leader-priority state, or NULL unless it is a voter that supports priorities. */
+static const Etcdcpb__Leadership *leader_priority_of(const struct health_member *row)
 {
     bool has_report = row->status != NULL && row->probe->report != NULL;
     return has_report && !row->member->islearner ? row->probe->report->leadership : NULL;
@@ -19,7 +22,7 @@ static const Etcdcpb__Leadership *leadership_of(const struct health_member *row)
 static bool uses_priorities(const struct health *health)
 {
     for (size_t i = 0; i < health->count; i++) {
-        const Etcdcpb__Leadership *state = leadership_of(&health->members[i]);
+        const Etcdcpb__Leadership *state = leader_priority_of(&health->members[i]);
         if (state != NULL && state->priority != DEFAULT_PRIORITY) {
             return true;
         }
@@ -28,12 +31,12 @@ static bool uses_priorities(const struct health *health)
 }
 
 /* Prints why priorities have no effect, if that is so. */
-static void print_priority_state(struct ctl *ctl, const struct health *health)
+static void print_why_priorities_inactive(struct ctl *ctl, const struct health *health)
 {
     uint64_t unsupported_by = 0;
     uint64_t hold_s = 0;
     for (size_t i = 0; i < health->count; i++) {
-        const Etcdcpb__Leadership *state = leadership_of(&health->members[i]);
+        const Etcdcpb__Leadership *state = leader_priority_of(&health->members[i]);
         if (state != NULL) {
             unsupported_by = state->unsupported_by != 0 ? state->unsupported_by : unsupported_by;
             hold_s = MAX(state->hold_seconds, hold_s);
@@ -102,8 +105,9 @@ static void print_member(struct ctl *ctl, const struct health *health,
     if (row->status != NULL) {
         buf_printf(&ctl->out, ", %llu behind", (unsigned long long)lag_of(health, row->status));
     }
-    if (leadership_of(row) != NULL && uses_priorities(health)) {
-        buf_printf(&ctl->out, ", priority %llu", (unsigned long long)leadership_of(row)->priority);
+    if (leader_priority_of(row) != NULL && uses_priorities(health)) {
+        buf_printf(&ctl->out, ", priority %llu",
+                   (unsigned long long)leader_priority_of(row)->priority);
     }
     buf_append_byte(&ctl->out, '\n');
 }
@@ -112,6 +116,7 @@ static void print_table(struct ctl *ctl, const struct members *members)
 {
     static const char *const titles[] = {"ID", "Name", "Client Addrs", "Role", "Lag", "Priority"};
     const struct health *health = &members->result->health;
+    /* The last column is omitted unless priorities are in use. */
     struct table *table = table_new(titles, ARRAY_LEN(titles) - !uses_priorities(health));
     struct buf urls = {0};
     for (size_t i = 0; i < members->count; i++) {
@@ -127,8 +132,8 @@ static void print_table(struct ctl *ctl, const struct members *members)
         } else {
             table_cell(table, SLICE(""));
         }
-        if (uses_priorities(health) && leadership_of(row) != NULL) {
-            table_cellf(table, "%llu", (unsigned long long)leadership_of(row)->priority);
+        if (uses_priorities(health) && leader_priority_of(row) != NULL) {
+            table_cellf(table, "%llu", (unsigned long long)leader_priority_of(row)->priority);
         } else if (uses_priorities(health)) {
             table_cell(table, SLICE(""));
         }
@@ -163,8 +168,9 @@ static void json_member(const struct health *health, const struct health_member 
     } else {
         json_text("errors", row->error, out);
     }
-    if (leadership_of(row) != NULL) {
-        buf_printf(out, ",\"priority\":%llu", (unsigned long long)leadership_of(row)->priority);
+    if (leader_priority_of(row) != NULL) {
+        buf_printf(out, ",\"priority\":%llu",
+                   (unsigned long long)leader_priority_of(row)->priority);
     }
     buf_append_byte(out, '}');
 }
@@ -196,7 +202,7 @@ static void print_survey(struct ctl *ctl, const struct members *members)
     for (size_t i = 0; i < members->count && ctl->printer.format == PRINT_SIMPLE; i++) {
         print_member(ctl, health, members->list[i].health);
     }
-    print_priority_state(ctl, health);
+    print_why_priorities_inactive(ctl, health);
     if (health->tolerance != NULL) {
         members_print_tolerance(health->tolerance, &ctl->out);
     } else {
@@ -218,7 +224,8 @@ int member_status_show(struct ctl *ctl, bool is_serializable)
                          "--status supports the output formats simple, json and table");
     }
     int code = members_open(&members, ctl, false, 0);
-    /* The survey accepts any member's list. This request fails if the wanted consistency is unavailable. */
+    /* Request the member list only to check that the wanted consistency is available. The survey below reads its own
+     * list, from any member. */
     if (code == CTL_OK && !ctl__member_list(ctl, members_client(&members), is_serializable, &rpc)) {
         code = ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
         if (!is_serializable &&
@@ -232,7 +239,8 @@ int member_status_show(struct ctl *ctl, bool is_serializable)
         while (!members_is_idle(&members)) {
             loop_turn(ctl->loop, true);
         }
-        /* A gRPC proxy lists itself, so the request above has proved nothing. */
+        /* Fail if no member has responded. The request above can succeed without one, because a gRPC proxy lists
+         * itself. */
         if (members.result->health.state == HEALTH_UNKNOWN && !members.result->health.is_complete) {
             code = ctl__fail(ctl, CTL_ERROR, "no member has returned its status: %s",
                              members.result->error);

@@ -46,7 +46,8 @@ static const char *data_dir(const struct command_call *call)
     return given[0] == 0 ? "." : given;
 }
 
-static enum err migrate_args(const struct command_call *call, struct buf *why)
+/* Fails without --data-dir, unless the current directory is a data directory: it has an entry `member`. */
+static enum err require_data_dir(const struct command_call *call, struct buf *why)
 {
     struct file_info info;
     struct errbuf ignored;
@@ -92,7 +93,7 @@ const struct command ctl__migrate_command = {
     .example = "etcdctl migrate --data-dir /var/lib/etcd/default",
     .long_text = migrate_long,
     FLAGS(migrate_flags),
-    .check_args = migrate_args,
+    .check_args = require_data_dir,
     .surplus = COMMAND_SURPLUS_WARNED,
     .run = migrate_command_run,
     .is_hidden = true, /* etcdctl 3.6 lacks it, so it must not appear in suggestions */

@@ -3,7 +3,7 @@
 
 #include "base/text/gotext.h"
 
-static int target_argument(struct ctl *ctl, const struct command_call *call, uint64_t *out)
+static int parse_transferee_id(struct ctl *ctl, const struct command_call *call, uint64_t *out)
 {
     struct errbuf why = {{0}};
     struct buf quoted = {0};
@@ -26,30 +26,30 @@ static int target_argument(struct ctl *ctl, const struct command_call *call, uin
 static int find_leader(struct ctl *ctl, const char **endpoint_out, uint64_t *id_out)
 {
     const char *last_error = NULL;
-    struct buf list = {0};
+    struct buf tried_endpoints = {0};
     for (size_t i = 0; i < ctl->options.endpoint_count; i++) {
         const char *endpoint = ctl->options.endpoints[i];
         struct ctl_rpc rpc;
         int code = ctl__ask_status(ctl, endpoint, &rpc);
         const Etcdserverpb__StatusResponse *status = rpc.reply;
         if (code != CTL_OK) {
-            buf_fini(&list);
+            buf_fini(&tried_endpoints);
             return code;
         }
         if (status != NULL && status->header != NULL &&
             status->header->member_id == status->leader) {
             *endpoint_out = endpoint;
             *id_out = status->leader;
-            buf_fini(&list);
+            buf_fini(&tried_endpoints);
             return CTL_OK;
         }
         last_error = status == NULL ? rpc.error : last_error;
-        buf_printf(&list, "%s%s", i == 0 ? "" : " ", endpoint);
+        buf_printf(&tried_endpoints, "%s%s", i == 0 ? "" : " ", endpoint);
     }
     int code = last_error != NULL ? ctl__fail_text(ctl, CTL_ERROR, slice_str(last_error))
                                   : ctl__fail(ctl, CTL_BAD_ARGS, "no leader endpoint given at [%s]",
-                                              buf_cstr(&list));
-    buf_fini(&list);
+                                              buf_cstr(&tried_endpoints));
+    buf_fini(&tried_endpoints);
     return code;
 }
 
@@ -59,7 +59,7 @@ static int move_leader_run(const struct command_call *call)
     const char *endpoint = NULL;
     uint64_t leader = 0;
     Etcdserverpb__MoveLeaderRequest request = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
-    int code = target_argument(ctl, call, &request.targetid);
+    int code = parse_transferee_id(ctl, call, &request.targetid);
     code = code == CTL_OK ? ctl__open(ctl, call) : code;
     code = code == CTL_OK ? find_leader(ctl, &endpoint, &leader) : code;
     if (code != CTL_OK) {

@@ -1,4 +1,6 @@
-/* The commands `etcdctl quota set`, `list` and `del`. */
+/* The commands `etcdctl quota set`, `list` and `del`.
+ *
+ * A quota is stored as a rule (state/rule.h). This file parses its prefix; rules.c does the rest. */
 #include "programs/etcdctl/rules.h"
 
 #include "programs/common/outcome.h"

@@ -1,5 +1,13 @@
 /* The commands `etcdctl revert` and `etcdctl undelete`, which print and apply the plans of
- * programs/undo/undo.h. With --backup, ctl->client reads the backup and a second client writes the cluster. */
+ * programs/undo/undo.h. With --backup, ctl->client reads the backup and a second client writes the cluster.
+ *
+ * Both commands run the same steps:
+ *
+ *   1. read_request() turns the flags into a struct undo_request.
+ *   2. make_plan() reads the old state from the cluster or a backup, and lists the changes.
+ *   3. approve_and_apply_plan() prints them for --dry-run, or has the deletions approved and writes them.
+ *
+ * "Namespace" means a Kubernetes namespace, except in avoid_namespace_proxies(). */
 #include "base/digest.h"
 #include "base/text/utf8.h"
 #include "client/namespace_probe.h"
@@ -73,6 +81,7 @@ static const char undelete_long[] =
     "replaces objects that Kubernetes is still deleting. Restored keys have no lease, so it\n"
     "restores a key that had one only with --include-leased.";
 
+/* The flags and hints that the undo module names in its messages. */
 static const struct undo_wording wording = {
     .use_backup = UNDO_BACKUP_HINT,
     .use_namespace = "use `undelete --namespace`",
@@ -148,7 +157,7 @@ static void restore_on_done(void *ctx)
     ((struct restore *)ctx)->is_done = true;
 }
 
-static void report_remarks(struct restore *restore)
+static void print_undo_messages(struct restore *restore)
 {
     struct undo_remark remark;
     while (undo_take_remark(restore->undo, &remark)) {
@@ -161,7 +170,8 @@ static void report_remarks(struct restore *restore)
     ctl__flush(restore->ctl);
 }
 
-static int plan(struct restore *restore, const struct undo_request *request)
+/* Replaces restore->undo with a new plan for `request`, and waits until it is complete. */
+static int run_planner(struct restore *restore, const struct undo_request *request)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_options options = {
@@ -180,7 +190,7 @@ static int plan(struct restore *restore, const struct undo_request *request)
     if (undo_error(restore->undo) != NULL) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(undo_error(restore->undo)));
     }
-    report_remarks(restore);
+    print_undo_messages(restore);
     return CTL_OK;
 }
 
@@ -208,16 +218,17 @@ static void close_backup(struct restore *restore)
 
 /* Finds the revision before the namespace was deleted. The history of all Kubernetes objects can be many times larger
  * than one state, so only the history of the Namespace object is read. */
-static int locate_in_backup(struct restore *restore)
+static int find_namespace_revision(struct restore *restore)
 {
     struct undo_request request = restore->request;
     request.operation = UNDO_LOCATE;
     int code = open_backup(restore, undo_namespace_key(&restore->ctl->arena, &request), false);
-    code = code == CTL_OK ? plan(restore, &request) : code;
+    code = code == CTL_OK ? run_planner(restore, &request) : code;
     if (code == CTL_OK) {
         restore->request.revision = undo_summary(restore->undo)->revision;
     }
     close_backup(restore);
+    /* If the revision is in the cluster's own history, continue as if --backup had not been given. */
     if (code == CTL_OK && undo_summary(restore->undo)->needs_no_backup) {
         restore->ctl->client = restore->cluster;
         restore->cluster = NULL;
@@ -225,7 +236,8 @@ static int locate_in_backup(struct restore *restore)
     return code;
 }
 
-static int check_cluster(struct restore *restore)
+/* Fails if the backup is from another cluster, unless --other-cluster allows that. */
+static int check_backup_cluster_id(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_summary *summary = undo_summary(restore->undo);
@@ -249,7 +261,7 @@ static int check_cluster(struct restore *restore)
 }
 
 /* Rejects an --at time after the end of the backup, if the cluster has changed since then. */
-static int check_backup(struct restore *restore)
+static int check_time_within_backup(struct restore *restore)
 {
     const struct undo_summary *summary = undo_summary(restore->undo);
     if (restore->origin.is_past_end && summary->target_revision != summary->revision) {
@@ -265,9 +277,9 @@ static int check_backup(struct restore *restore)
     return CTL_OK;
 }
 
-/* Avoids gRPC proxies with --namespace. A backup has full key names, which would overwrite and delete unrelated keys
- * there. */
-static int avoid_namespaces(struct ctl *ctl)
+/* Makes the client skip endpoints that are gRPC proxies with --namespace, and fails if there are no others. A backup
+ * has full key names, which would overwrite and delete unrelated keys through such a proxy. */
+static int avoid_namespace_proxies(struct ctl *ctl)
 {
     /* An empty transaction waits for a usable endpoint, and needs no permission. */
     Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -293,14 +305,15 @@ static int make_plan(struct restore *restore)
     int code = CTL_OK;
     if (pflag_changed(restore->flags, "backup") || pflag_changed(restore->flags, "timeline")) {
         bool is_namespace = request->operation == UNDO_NAMESPACE;
-        code = avoid_namespaces(ctl);
+        code = avoid_namespace_proxies(ctl);
         if (code != CTL_OK) {
             return code;
         }
+        /* Set the cluster's client aside, so that ctl->client can be connected to the backup. */
         restore->cluster = ctl->client;
         ctl->client = NULL;
         if (is_namespace && request->revision == 0 && !has_time) {
-            code = locate_in_backup(restore);
+            code = find_namespace_revision(restore);
         }
         if (code == CTL_OK && restore->cluster != NULL) {
             code = open_backup(restore, is_namespace ? request->etcd_prefix : request->key,
@@ -310,7 +323,7 @@ static int make_plan(struct restore *restore)
     if (code == CTL_OK && has_time) {
         code = read_source_revision(ctl, restore->flags, &request->revision);
     }
-    code = code == CTL_OK ? plan(restore, request) : code;
+    code = code == CTL_OK ? run_planner(restore, request) : code;
     if (restore->cluster != NULL) {
         close_backup(restore);
         if (code != CTL_OK && request->operation == UNDO_NAMESPACE &&
@@ -320,7 +333,7 @@ static int make_plan(struct restore *restore)
                        " selects the last state before it.\n",
                        restore->origin.before_gap);
         }
-        code = code == CTL_OK ? check_backup(restore) : code;
+        code = code == CTL_OK ? check_time_within_backup(restore) : code;
     }
     return code;
 }
@@ -349,7 +362,7 @@ static void print_counts(const struct undo_counts *counts, struct buf *out)
                counts->created, counts->updated, counts->deleted);
 }
 
-static bool list_change(void *ctx, const struct undo_change *change)
+static bool append_change_json(void *ctx, const struct undo_change *change)
 {
     struct buf *out = ctx;
     buf_printf(out, "%s{\"action\":\"%s\",", out->data[out->len - 1] == '[' ? "" : ",",
@@ -369,14 +382,15 @@ static bool list_change(void *ctx, const struct undo_change *change)
     return true;
 }
 
-/* An accepted plan skips the values that turn out to be too large. */
+/* Returns the keys that the plan has skipped. If applying has succeeded, it adds those whose values turned out to be
+ * too large to write. */
 static uint64_t count_skipped(const struct restore *restore)
 {
     return undo_summary(restore->undo)->skipped +
            (undo_error(restore->undo) == NULL ? undo_outcome(restore->undo)->too_large : 0);
 }
 
-static void add_fields(struct restore *restore, bool is_dry_run)
+static void add_json_fields(struct restore *restore, bool is_dry_run)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_summary *summary = undo_summary(restore->undo);
@@ -422,7 +436,7 @@ static int print_plan(struct restore *restore)
     if (outcome_is_json(ctl)) {
         struct buf *list = outcome_field(ctl, "changes");
         buf_append_byte(list, '[');
-        err = undo_visit(restore->undo, list_change, list, &why);
+        err = undo_visit(restore->undo, append_change_json, list, &why);
         buf_append_byte(list, ']');
     } else if ((err = undo_visit(restore->undo, print_change, ctl, &why)) == ERR_OK) {
         print_summary(restore, &undo_summary(restore->undo)->planned,
@@ -436,7 +450,8 @@ static int print_plan(struct restore *restore)
     return CTL_OK;
 }
 
-static void print_remainder(struct restore *restore)
+/* After a failure, prints what was applied and what was not, and how to finish. */
+static void print_partial_result(struct restore *restore)
 {
     struct buf *err = &restore->ctl->err;
     const struct undo_summary *summary = undo_summary(restore->undo);
@@ -451,6 +466,8 @@ static void print_remainder(struct restore *restore)
                    outcome->unknown, total);
     }
     buf_printf(err, "Not applied: %" PRIu64 " of %" PRIu64 " changes.\n", outcome->pending, total);
+    /* Running the command again would not help if only oversized values are left, or if the plan has an omission
+     * that the user has not accepted. */
     if (outcome->pending + outcome->unknown == outcome->too_large ||
         undo_is_refused(restore->undo)) {
         return;
@@ -472,12 +489,13 @@ static void print_remainder(struct restore *restore)
 
 /* ---- applying --------------------------------------------------------------------------------- */
 
-static int apply(struct restore *restore)
+static int apply_plan(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_outcome *outcome = undo_outcome(restore->undo);
     uint64_t total = undo_counts_total(&undo_summary(restore->undo)->planned);
-    bool is_single = restore->request.operation != UNDO_NAMESPACE && !restore->request.is_prefix;
+    bool is_single_key =
+        restore->request.operation != UNDO_NAMESPACE && !restore->request.is_prefix;
     const bool *is_interrupted = ctl__catch_interrupt(ctl);
     struct progress progress = {.ctl = ctl, .unit = "keys"};
     bool was_interrupted = false;
@@ -489,23 +507,23 @@ static int apply(struct restore *restore)
             was_interrupted = true;
             undo_interrupt(restore->undo);
         }
-        if (!is_single) {
+        if (!is_single_key) {
             progress_show(&progress, total - outcome->pending, total);
         }
     }
     progress_end(&progress);
-    report_remarks(restore);
+    print_undo_messages(restore);
     if (undo_counts_total(&outcome->applied) + outcome->unknown > 0) {
         outcome_begin_changes(ctl);
     }
     if (undo_error(restore->undo) != NULL) {
-        if (undo_is_refused(restore->undo) && !is_single) {
+        if (undo_is_refused(restore->undo) && !is_single_key) {
             ctl__offer(ctl, (const char *const[]){"accept-partial", NULL}, "--accept-partial");
         }
         int code = ctl__fail_text(ctl, outcome->was_interrupted ? CTL_INTERRUPTED : CTL_ERROR,
                                   slice_str(undo_error(restore->undo)));
-        if (!is_single) {
-            print_remainder(restore);
+        if (!is_single_key) {
+            print_partial_result(restore);
         } else if (outcome->unknown > 0) {
             buf_append_str(&ctl->err, "The key may have been written.\n");
         }
@@ -514,7 +532,7 @@ static int apply(struct restore *restore)
     if (outcome_is_json(ctl)) {
         return CTL_OK;
     }
-    if (is_single) {
+    if (is_single_key) {
         buf_append_str(&ctl->out, "OK\n");
     } else {
         print_summary(restore, &outcome->applied, "");
@@ -522,21 +540,22 @@ static int apply(struct restore *restore)
     return CTL_OK;
 }
 
-static int follow_plan(struct restore *restore)
+static int approve_and_apply_plan(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
     bool is_dry_run = pflag_bool(restore->flags, "dry-run");
-    /* A namespace's plan deletes only the Namespace object, which it then restores. */
+    /* Only the deletions of a revert need approval. A namespace's plan deletes only the Namespace object, which it
+     * then restores. */
     uint64_t deletes = restore->request.operation == UNDO_REVERT
                            ? undo_summary(restore->undo)->planned.deleted
                            : 0;
     int code = is_dry_run ? print_plan(restore) : CTL_OK;
-    code = code == CTL_OK ? check_cluster(restore) : code;
+    code = code == CTL_OK ? check_backup_cluster_id(restore) : code;
     if (code == CTL_OK) {
         code = is_dry_run ? outcome_approve_dry_run(ctl, deletes) : outcome_approve(ctl, deletes);
     }
-    code = code == CTL_OK && !is_dry_run ? apply(restore) : code;
-    add_fields(restore, is_dry_run);
+    code = code == CTL_OK && !is_dry_run ? apply_plan(restore) : code;
+    add_json_fields(restore, is_dry_run);
     return code;
 }
 
@@ -547,7 +566,7 @@ static int restore_run(const struct command_call *call, enum undo_operation oper
     int code = read_request(&restore, command_of(call->path)->name);
     code = code == CTL_OK ? pager_open(restore.ctl, call) : code;
     code = code == CTL_OK ? make_plan(&restore) : code;
-    code = code == CTL_OK ? follow_plan(&restore) : code;
+    code = code == CTL_OK ? approve_and_apply_plan(&restore) : code;
     undo_free(&restore.undo);
     client_free(&restore.cluster);
     return code;

@@ -15,13 +15,13 @@ static const struct pflag_spec permission_flags[] = {
     {"prefix", 0, PFLAG_BOOL, "false", "select all keys with the given prefix", NULL},
 };
 
-static void roles_simple(const void *reply, struct buf *out)
+static void print_roles_simple(const void *reply, struct buf *out)
 {
     const Etcdserverpb__AuthRoleListResponse *list = reply;
     auth__print_names(list->roles, list->n_roles, out);
 }
 
-static void roles_fields(const void *reply, struct printer *p)
+static void print_roles_fields(const void *reply, struct printer *p)
 {
     const Etcdserverpb__AuthRoleListResponse *list = reply;
     print__fields_header(p, list->header);
@@ -37,9 +37,9 @@ static int role_list_run(const struct command_call *call)
 {
     static const struct auth_query query = {
         .method = METHOD_ROLE_LIST,
-        .no_args = "role list command requires no arguments",
-        .simple = roles_simple,
-        .fields = roles_fields,
+        .extra_args_error = "role list command requires no arguments",
+        .simple = print_roles_simple,
+        .fields = print_roles_fields,
         .title = "Role",
     };
     return auth__query(call, &query);
@@ -50,7 +50,8 @@ static int role_add_run(const struct command_call *call)
     Etcdserverpb__AuthRoleAddRequest request;
     int code = CTL_OK;
     etcdserverpb__auth_role_add_request__init(&request);
-    if (!auth__has_args(call, 1, "role add command requires role name as its argument", &code)) {
+    if (!auth__require_args(call, 1, "role add command requires role name as its argument",
+                            &code)) {
         return code;
     }
     request.name = auth__argument(call, 0);
@@ -62,26 +63,27 @@ static int role_delete_run(const struct command_call *call)
     Etcdserverpb__AuthRoleDeleteRequest request;
     int code = CTL_OK;
     etcdserverpb__auth_role_delete_request__init(&request);
-    if (!auth__has_args(call, 1, "role delete command requires role name as its argument", &code)) {
+    if (!auth__require_args(call, 1, "role delete command requires role name as its argument",
+                            &code)) {
         return code;
     }
     request.role = auth__argument(call, 0);
     return AUTH_CHANGE(call, METHOD_ROLE_DELETE, &request, "Role %s deleted", request.role);
 }
 
-static ProtobufCBinaryData bytes_of(struct slice slice)
+static ProtobufCBinaryData to_protobuf_bytes(struct slice slice)
 {
     return (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)slice.data, .len = slice.len};
 }
 
-/* Builds the key range from --prefix, --from-key and the arguments that start at index `at`. */
-static int key_arguments(const struct command_call *call, size_t at, struct slice *key,
-                         struct slice *range_end)
+/* Builds the key range from --prefix, --from-key and the arguments that start at `index`. */
+static int parse_key_range(const struct command_call *call, size_t index, struct slice *key,
+                           struct slice *range_end)
 {
     struct ctl *ctl = ctl_of(call);
     bool is_prefix = pflag_bool(call->flags, "prefix");
     bool is_from = pflag_bool(call->flags, "from-key");
-    bool has_end = pflag_narg(call->flags) > at + 1;
+    bool has_end = pflag_narg(call->flags) > index + 1;
     if (is_prefix && is_from) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--from-key and --prefix flags are mutually exclusive");
     }
@@ -89,18 +91,18 @@ static int key_arguments(const struct command_call *call, size_t at, struct slic
         return ctl__fail(ctl, CTL_BAD_ARGS, "unexpected endkey argument with --%s flag",
                          is_prefix ? "prefix" : "from-key");
     }
-    if (pflag_narg(call->flags) > at + 2) {
+    if (pflag_narg(call->flags) > index + 2) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "too many arguments: one key, or a key and the end of a "
                          "range");
     }
-    *key = slice_str(auth__argument(call, at));
-    *range_end = has_end ? slice_str(auth__argument(call, at + 1)) : SLICE_EMPTY;
-    bool is_whole = is_prefix && key->len == 0;
+    *key = slice_str(auth__argument(call, index));
+    *range_end = has_end ? slice_str(auth__argument(call, index + 1)) : SLICE_EMPTY;
+    bool is_all_keys = is_prefix && key->len == 0;
     if (key->len == 0) {
         *key = slice_of("", 1); /* a permission cannot have an empty key; "\0" is the smallest */
     }
-    if (is_from || is_whole) {
+    if (is_from || is_all_keys) {
         *range_end = slice_of("", 1);
     } else if (is_prefix) {
         *range_end = client_prefix_end(&ctl->arena, *key);
@@ -132,15 +134,15 @@ static int role_grant_run(const struct command_call *call)
                          "invalid permission type: %s (valid values: read, write and readwrite)",
                          pflag_arg(call->flags, 1));
     }
-    int code = key_arguments(call, 2, &key, &range_end);
+    int code = parse_key_range(call, 2, &key, &range_end);
     if (code != CTL_OK) {
         return code;
     }
     request.name = auth__argument(call, 0);
     request.perm = &permission;
     permission.permtype = (Authpb__Permission__Type)type;
-    permission.key = bytes_of(key);
-    permission.range_end = bytes_of(range_end);
+    permission.key = to_protobuf_bytes(key);
+    permission.range_end = to_protobuf_bytes(range_end);
     return AUTH_CHANGE(call, METHOD_ROLE_GRANT, &request, "Role %s updated", request.name);
 }
 
@@ -157,13 +159,13 @@ static int role_revoke_run(const struct command_call *call)
             "role revoke-permission command requires role name and key [endkey] as its "
             "argument");
     }
-    int code = key_arguments(call, 1, &key, &end);
+    int code = parse_key_range(call, 1, &key, &end);
     if (code != CTL_OK) {
         return code;
     }
     request.role = auth__argument(call, 0);
-    request.key = bytes_of(key);
-    request.range_end = bytes_of(end);
+    request.key = to_protobuf_bytes(key);
+    request.range_end = to_protobuf_bytes(end);
     int key_len = (int)key.len;
     const char *text = (const char *)key.data;
     const char *confirmation =
@@ -183,7 +185,8 @@ static int role_get_run(const struct command_call *call)
     struct ctl *ctl = ctl_of(call);
     struct ctl_rpc rpc;
     int code = CTL_OK;
-    if (!auth__has_args(call, 1, "role get command requires role name as its argument", &code)) {
+    if (!auth__require_args(call, 1, "role get command requires role name as its argument",
+                            &code)) {
         return code;
     }
     code = ctl__open(ctl, call);
@@ -196,7 +199,7 @@ static int role_get_run(const struct command_call *call)
         return CTL_OK;
     }
     if (ctl->printer.format == PRINT_FIELDS) {
-        auth__fields_of_role(&ctl->printer, rpc.reply);
+        auth__print_role_fields(&ctl->printer, rpc.reply);
         return CTL_OK;
     }
     return ctl__shown(ctl, auth__show_header(&ctl->printer, rpc.reply));

@@ -1,5 +1,10 @@
-/* Rules are read and written as ordinary keys, so they can be listed and deleted through upstream etcd too. Only
- * etcdcpb.Rules/List reports whether a member enforces them, and how much of a quota is used. */
+/* Sets, deletes and lists rules. A rule is a client limit or a prefix quota: its subject is the user, address range
+ * or prefix, and its bounds are the maxima that it sets.
+ *
+ * Rules are read and written as ordinary keys under RULE_PREFIX, so they can be listed and deleted through upstream
+ * etcd too. A stored rule is active if a member enforces it. Only etcdcpb.Rules/List reports that, and how much of a
+ * quota is used, so the commands query the members as well. An omission (outcome_omit()) is a warning that makes the
+ * result incomplete. */
 #include "programs/etcdctl/rules.h"
 
 #include "codec/proto/pb.h"
@@ -15,7 +20,7 @@
 static const Etcdcpb__RulesRequest rules_request = ETCDCPB__RULES_REQUEST__INIT;
 
 /* Moves the text into the run's arena. */
-static char *keep(struct ctl *ctl, struct buf *text)
+static char *move_to_arena(struct ctl *ctl, struct buf *text)
 {
     char *kept = arena_strndup(&ctl->arena, buf_cstr(text), text->len);
     buf_fini(text);
@@ -26,14 +31,14 @@ static struct slice key_of(struct ctl *ctl, const struct rule *rule)
 {
     struct buf key = {0};
     rule_write_key(rule, &key);
-    return slice_str(keep(ctl, &key));
+    return slice_str(move_to_arena(ctl, &key));
 }
 
 static const char *name_of(struct ctl *ctl, const struct rule *rule)
 {
     struct buf name = {0};
     rule_write_name(rule, &name);
-    return keep(ctl, &name);
+    return move_to_arena(ctl, &name);
 }
 
 /* Returns the rule's bounds as the flags that set them. */
@@ -47,7 +52,7 @@ static const char *flags_of(struct ctl *ctl, const struct rule *rule)
         }
     }
     buf_append_str(&text, rule->is_report_only ? " --report-only" : "");
-    return keep(ctl, &text);
+    return move_to_arena(ctl, &text);
 }
 
 static FALLIBLE parse_stored(const Mvccpb__KeyValue *kv, struct rule *out, struct errbuf *why)
@@ -67,7 +72,7 @@ static const char *mode_of(const struct rule *rule, const Etcdcpb__RuleStatus *s
     return status == NULL ? "inactive" : rule->is_report_only ? "report" : "enforce";
 }
 
-/* `status` is NULL if the usage is not known. */
+/* Appends a rule as a JSON object. `status` is NULL if the usage is not known. */
 static void write_json(const struct rule *rule, const char *mode, const Etcdcpb__RuleStatus *status,
                        struct buf *out)
 {
@@ -91,7 +96,7 @@ static void write_json(const struct rule *rule, const char *mode, const Etcdcpb_
 }
 
 /* Adds a former rule to the JSON outcome, or null if there was no valid one. */
-static void report_stored(struct ctl *ctl, const char *field, const Mvccpb__KeyValue *kv)
+static void add_stored_rule_json(struct ctl *ctl, const char *field, const Mvccpb__KeyValue *kv)
 {
     struct rule rule;
     struct errbuf why;
@@ -105,6 +110,7 @@ static void report_stored(struct ctl *ctl, const char *field, const Mvccpb__KeyV
 
 /* ---- who enforces ---------------------------------------------------------------------------- */
 
+/* What the members have reported about their active rules. */
 struct enforcement {
     const Etcdcpb__RulesResponse *rules; /* from any member; NULL: none has returned them */
     bool is_required; /* A member that enforces no rules makes the result incomplete. */
@@ -127,6 +133,7 @@ static void call_member(struct ctl *ctl, const char *url, struct ctl_rpc *rpc)
     client_free(&client);
 }
 
+/* Requests a member's active rules, trying its client URLs in turn. */
 static struct ctl_rpc query_member_rules(struct ctl *ctl, const Etcdserverpb__Member *member)
 {
     struct ctl_rpc rpc = {
@@ -138,8 +145,9 @@ static struct ctl_rpc query_member_rules(struct ctl *ctl, const Etcdserverpb__Me
     return rpc;
 }
 
-static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
-                          struct enforcement *enforcement)
+/* Stores a member's active rules if none are known yet, or reports that the member has not returned any. */
+static void check_member_enforces(struct ctl *ctl, const Etcdserverpb__Member *member,
+                                  struct enforcement *enforcement)
 {
     struct ctl_rpc rpc = query_member_rules(ctl, member);
     if (rpc.reply != NULL) {
@@ -163,9 +171,9 @@ static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
 }
 
 /* Queries each member except the one whose rules are already known. A member that is down takes --command-timeout. */
-static void survey_members(struct ctl *ctl, struct enforcement *enforcement)
+static void check_members_enforce(struct ctl *ctl, struct enforcement *enforcement)
 {
-    uint64_t known = enforcement->rules == NULL ? 0 : enforcement->rules->member_id;
+    uint64_t known_member_id = enforcement->rules == NULL ? 0 : enforcement->rules->member_id;
     struct ctl_rpc rpc;
     /* Linearizable, because the endpoint may not have applied the client URLs of a member that has just started. */
     if (!ctl__member_list(ctl, ctl->client, false, &rpc)) {
@@ -175,14 +183,14 @@ static void survey_members(struct ctl *ctl, struct enforcement *enforcement)
     }
     const Etcdserverpb__MemberListResponse *list = rpc.reply;
     for (size_t i = 0; i < list->n_members; i++) {
-        if (known == 0 || list->members[i]->id != known) {
-            survey_member(ctl, list->members[i], enforcement);
+        if (known_member_id == 0 || list->members[i]->id != known_member_id) {
+            check_member_enforces(ctl, list->members[i], enforcement);
         }
     }
 }
 
-/* Leaves enforcement->rules NULL if the endpoint does not support them. */
-static int query_endpoint(struct ctl *ctl, struct enforcement *enforcement)
+/* Reads the endpoint's active rules into enforcement->rules, which stays NULL if it does not support rules. */
+static int query_endpoint_rules(struct ctl *ctl, struct enforcement *enforcement)
 {
     struct ctl_rpc rpc = {
         .method = METHOD_RULES, .request = &rules_request, .deadline = ctl__deadline(ctl)};
@@ -205,7 +213,7 @@ const Etcdcpb__RuleStatus *ctl__rule_status(const Etcdcpb__RulesResponse *rules,
 
 /* ---- set and del ----------------------------------------------------------------------------- */
 
-/* The client logs nothing, because a call that upstream etcd does not implement is expected here. */
+/* Connects with the client's log disabled, because a call that upstream etcd does not implement is expected here. */
 static int open_quietly(struct ctl *ctl, const struct command_call *call)
 {
     int code = ctl__setup(ctl, call);
@@ -262,9 +270,9 @@ int ctl__rule_read_all(struct ctl *ctl, const Etcdserverpb__RangeResponse **out)
 int ctl__rule_require_enforcement(struct ctl *ctl)
 {
     struct enforcement enforcement = {.is_required = true};
-    int code = query_endpoint(ctl, &enforcement);
+    int code = query_endpoint_rules(ctl, &enforcement);
     if (code == CTL_OK) {
-        survey_members(ctl, &enforcement);
+        check_members_enforce(ctl, &enforcement);
     }
     if (code == CTL_OK && enforcement.rules == NULL) {
         outcome_omit(ctl,
@@ -273,14 +281,14 @@ int ctl__rule_require_enforcement(struct ctl *ctl)
     return code;
 }
 
-/* Fails unless a member would enforce the rule. */
+/* Fails if no member would enforce the rule, or if a new rule would exceed RULES_MAX. */
 static int check_before_set(struct ctl *ctl, struct slice key)
 {
     struct enforcement enforcement = {.is_required = true};
     const Etcdserverpb__RangeResponse *stored = NULL;
-    int code = query_endpoint(ctl, &enforcement);
+    int code = query_endpoint_rules(ctl, &enforcement);
     if (code == CTL_OK) {
-        survey_members(ctl, &enforcement);
+        check_members_enforce(ctl, &enforcement);
     }
     if (code == CTL_OK && enforcement.rules == NULL) {
         return ctl__fail(ctl, CTL_ERROR,
@@ -297,9 +305,9 @@ static int check_before_set(struct ctl *ctl, struct slice key)
     return code;
 }
 
-/* A user may be created later. A name or a key may contain a `*`, but the rule is far more likely to be
- * meant as a pattern, and would then protect nothing. */
-static void check_subject(struct ctl *ctl, const struct rule *rule)
+/* Warns of a `*` in the subject, which was probably meant as a pattern and would then protect nothing. A user that
+ * does not exist gets only a note, because it may be created later. */
+static void warn_about_subject(struct ctl *ctl, const struct rule *rule)
 {
     Etcdserverpb__AuthUserGetRequest request;
     etcdserverpb__auth_user_get_request__init(&request);
@@ -327,7 +335,7 @@ int ctl__rule_read_active(struct ctl *ctl, const Etcdcpb__RulesResponse **out)
 {
     struct enforcement enforcement = {0};
     struct ctl_rpc rpc;
-    int code = query_endpoint(ctl, &enforcement);
+    int code = query_endpoint_rules(ctl, &enforcement);
     *out = enforcement.rules;
     if (code != CTL_OK || *out != NULL || !ctl__member_list(ctl, ctl->client, true, &rpc)) {
         return code;
@@ -339,6 +347,7 @@ int ctl__rule_read_active(struct ctl *ctl, const Etcdcpb__RulesResponse **out)
     return CTL_OK;
 }
 
+/* Checks that a member reports the stored rule as active, and prints it with the rule that it replaces. */
 static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__KeyValue *previous)
 {
     const Etcdcpb__RulesResponse *active = NULL;
@@ -352,7 +361,7 @@ static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__K
     }
     if (outcome_is_json(ctl)) {
         write_json(rule, mode_of(rule, status), status, outcome_field(ctl, "rule"));
-        report_stored(ctl, "replaced", previous);
+        add_stored_rule_json(ctl, "replaced", previous);
         return CTL_OK;
     }
     buf_printf(&ctl->out, "Set %s: %s\n", name_of(ctl, rule), flags_of(ctl, rule));
@@ -366,7 +375,7 @@ static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__K
     return CTL_OK;
 }
 
-/* Makes the call that changes a rule. One that was sent and got no response may have been applied. */
+/* Sends the put or delete of a rule. If it gets no response, records that the command may have changed something. */
 static int change_rule(struct ctl *ctl, struct ctl_rpc *rpc)
 {
     int code = ctl__request(ctl, rpc);
@@ -383,7 +392,7 @@ int ctl__rule_set(const struct command_call *call, struct rule *rule)
     code = code == CTL_OK ? open_for_change(ctl, call) : code;
     code = code == CTL_OK ? check_before_set(ctl, key_of(ctl, rule)) : code;
     if (code == CTL_OK) {
-        check_subject(ctl, rule);
+        warn_about_subject(ctl, rule);
         code = outcome_approve(ctl, 0);
     }
     if (code != CTL_OK) {
@@ -393,7 +402,7 @@ int ctl__rule_set(const struct command_call *call, struct rule *rule)
     rule_write_value(rule, &value);
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     put.key = pb_binary(key_of(ctl, rule));
-    put.value = pb_binary(slice_str(keep(ctl, &value)));
+    put.value = pb_binary(slice_str(move_to_arena(ctl, &value)));
     put.prev_kv = true;
     struct ctl_rpc rpc = {.method = METHOD_PUT, .request = &put};
     code = change_rule(ctl, &rpc);
@@ -422,7 +431,7 @@ int ctl__rule_delete(const struct command_call *call, const struct rule *rule)
                          name_of(ctl, rule), rule->scope == RULE_QUOTA ? "quota" : "limit");
     }
     if (outcome_is_json(ctl)) {
-        report_stored(ctl, "deleted", reply->prev_kvs[0]);
+        add_stored_rule_json(ctl, "deleted", reply->prev_kvs[0]);
     } else {
         buf_printf(&ctl->out, "Deleted %s: %s\n", name_of(ctl, rule),
                    stored_flags(ctl, reply->prev_kvs[0]));
@@ -467,6 +476,7 @@ static void list_as_row(struct listing *listing, const struct rule *rule,
     table_cell(listing->table, buf_slice(&name));
     buf_fini(&name);
     for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
+        /* The bounds of quotas begin at RULE_MAX_BYTES; those before it belong to limits. */
         if ((bound >= RULE_MAX_BYTES) != is_quota) {
             continue;
         }
@@ -480,6 +490,7 @@ static void list_as_row(struct listing *listing, const struct rule *rule,
     }
     table_cell(listing->table, slice_str(mode_of(rule, status)));
     if (is_quota) {
+        /* A share is the space in the database that is reserved for a prefix's keys and their history. */
         bool has_share = status != NULL && status->share_bytes > 0;
         add_cell(listing->table, has_share, has_share ? status->stored_bytes : 0);
         add_cell(listing->table, has_share, has_share ? status->share_bytes : 0);
@@ -519,9 +530,10 @@ static struct table *table_for(bool lists_quotas)
                         : table_new(limits, ARRAY_LEN(limits));
 }
 
-/* Returns false unless the user is a tenant, who may not read the rules' keys. A member then reports its quotas. */
-static bool read_own_quotas(struct ctl *ctl, struct enforcement *enforcement,
-                            const Etcdserverpb__RangeResponse **out)
+/* For a user who may not read all rules, requests the quotas of the user's own prefixes, and returns them in *out as
+ * if they had been read from their keys. Returns false for any other user, and if that request fails. */
+static bool try_read_own_quotas(struct ctl *ctl, struct enforcement *enforcement,
+                                const Etcdserverpb__RangeResponse **out)
 {
     Etcdcpb__RulesRequest request = rules_request;
     struct ctl_rpc rpc = {
@@ -550,16 +562,16 @@ static bool read_own_quotas(struct ctl *ctl, struct enforcement *enforcement,
     return true;
 }
 
-static int read_listed(struct ctl *ctl, bool lists_quotas, struct enforcement *enforcement,
-                       const Etcdserverpb__RangeResponse **out)
+static int read_rules_to_list(struct ctl *ctl, bool lists_quotas, struct enforcement *enforcement,
+                              const Etcdserverpb__RangeResponse **out)
 {
-    if (lists_quotas && read_own_quotas(ctl, enforcement, out)) {
+    if (lists_quotas && try_read_own_quotas(ctl, enforcement, out)) {
         return CTL_OK;
     }
     int code = ctl__rule_read_all(ctl, out);
-    code = code == CTL_OK ? query_endpoint(ctl, enforcement) : code;
+    code = code == CTL_OK ? query_endpoint_rules(ctl, enforcement) : code;
     if (code == CTL_OK && (enforcement->rules == NULL || (*out)->n_kvs > 0)) {
-        survey_members(ctl, enforcement);
+        check_members_enforce(ctl, enforcement);
     }
     return code;
 }
@@ -577,7 +589,7 @@ int ctl__rule_list(const struct command_call *call, bool lists_quotas)
     if (code == CTL_OK && format != PRINT_SIMPLE && format != PRINT_TABLE && format != PRINT_JSON) {
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }
-    code = code == CTL_OK ? read_listed(ctl, lists_quotas, &enforcement, &stored) : code;
+    code = code == CTL_OK ? read_rules_to_list(ctl, lists_quotas, &enforcement, &stored) : code;
     if (code != CTL_OK) {
         return code;
     }

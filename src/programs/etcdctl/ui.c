@@ -26,7 +26,7 @@ static const char ui_long[] =
     "with the certificates and user given to etcdctl, and is read-only without --write.\n"
     "The URL is valid for one browser. Listening on a non-loopback address requires TLS.";
 
-static void browser_ended(void *, int, int)
+static void on_browser_exit(void *, int, int)
 {
     /* A failure is harmless, because the address is also printed. */
 }
@@ -39,8 +39,8 @@ static bool has_display(const struct ctl *ctl)
 
 /* Writes a private HTML file that redirects to the address. The address is secret, and every local user can read a
  * browser's arguments. */
-static FALLIBLE write_launcher(struct ctl *ctl, const char *address, const char **out,
-                               struct errbuf *why)
+static FALLIBLE write_redirect_page(struct ctl *ctl, const char *address, const char **out,
+                                    struct errbuf *why)
 {
     const char *directory = NULL;
     TRY(scratch_make_beside(ctl, arena_printf(&ctl->arena, "%s/etcdctl-ui", scratch_parent(ctl)),
@@ -56,20 +56,21 @@ static FALLIBLE write_launcher(struct ctl *ctl, const char *address, const char 
 static void open_browser(struct ctl *ctl, const char *address)
 {
     const struct terminal *terminal = ctl->terminal;
-    const char *wanted = environment_get(ctl->environment, "BROWSER");
+    const char *browser = environment_get(ctl->environment, "BROWSER");
     /* If $BROWSER is a list or a pattern of commands, xdg-open interprets it. */
-    bool is_command = wanted[0] != 0 && strpbrk(wanted, ": %") == NULL;
-    const char *argv[] = {"setsid", is_command ? wanted : "xdg-open", NULL, NULL};
+    bool is_command = browser[0] != 0 && strpbrk(browser, ": %") == NULL;
+    const char *argv[] = {"setsid", is_command ? browser : "xdg-open", NULL, NULL};
     const struct terminal_process process = {
-        .argv = argv, .environment = ctl->environment, .done = browser_ended};
+        .argv = argv, .environment = ctl->environment, .done = on_browser_exit};
     struct errbuf why = {{0}};
-    if (terminal->run == NULL || write_launcher(ctl, address, &argv[2], &why) != ERR_OK ||
+    if (terminal->run == NULL || write_redirect_page(ctl, address, &argv[2], &why) != ERR_OK ||
         terminal->run(terminal->ctx, ctl->env, &process, &why) != ERR_OK) {
         buf_printf(&ctl->err, "No browser was started: %s\n", why.text);
     }
 }
 
-static int serve(struct ctl *ctl, const struct command_call *call, const struct ui_options *options)
+static int serve_until_interrupt(struct ctl *ctl, const struct command_call *call,
+                                 const struct ui_options *options)
 {
     struct ui *ui = NULL;
     struct errbuf why = {{0}};
@@ -90,8 +91,8 @@ static int serve(struct ctl *ctl, const struct command_call *call, const struct 
     return CTL_OK;
 }
 
-/* Reads at *revision, which shows that it is retained, and replaces a 0 with the latest one. */
-static int confirm_revision(struct ctl *ctl, int64_t *revision)
+/* Checks with a read that *revision is not compacted, and replaces a 0 with the latest revision. */
+static int resolve_and_check_revision(struct ctl *ctl, int64_t *revision)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct ctl_rpc rpc = {
@@ -110,21 +111,22 @@ static int confirm_revision(struct ctl *ctl, int64_t *revision)
     return CTL_OK;
 }
 
-/* Handles --at, --rev and --backup. With a backup, ctl->options then lead to its temporary member,
- * which has the whole history unless a state is selected. */
-static int open_fixed(struct ctl *ctl, const struct pflag_set *flags, struct ui_fixed *fixed)
+/* Handles --at, --rev and --backup, which pin the web UI to a read-only past state, and describes that state in
+ * *fixed. A backup is served by a temporary member (ctl->source), to which ctl->options then lead. It has the whole
+ * history unless a revision or time is selected. */
+static int select_past_state(struct ctl *ctl, const struct pflag_set *flags, struct ui_fixed *fixed)
 {
     *fixed = (struct ui_fixed){.revision = pflag_i64(flags, "rev"),
                                .at = pflag_str(flags, "at"),
                                .backup = pflag_str(flags, "backup")};
-    bool has_state = fixed->revision != 0 || pflag_changed(flags, "at");
+    bool has_past_revision = fixed->revision != 0 || pflag_changed(flags, "at");
     int code = read_source_check(ctl, flags);
     backup_read_want(ctl, &(struct backup_read){.flags = flags,
                                                 .range = backup_read_range(ctl, SLICE_EMPTY, true),
                                                 .revision = fixed->revision,
                                                 .time = fixed->at,
-                                                .with_history = !has_state});
-    if (code != CTL_OK || (!has_state && ctl->source == NULL)) {
+                                                .with_history = !has_past_revision});
+    if (code != CTL_OK || (!has_past_revision && ctl->source == NULL)) {
         return code;
     }
     if (pflag_bool(flags, "write")) {
@@ -133,12 +135,13 @@ static int open_fixed(struct ctl *ctl, const struct pflag_set *flags, struct ui_
                          "--at, --rev or --backup");
     }
     code = ctl__connect(ctl);
-    if (code == CTL_OK && !has_state) {
+    if (code == CTL_OK && !has_past_revision) {
         backup_read_report_gaps(ctl, 0, 0, outcome_note);
     }
     code = code == CTL_OK ? read_source_revision(ctl, flags, &fixed->revision) : code;
-    code = code == CTL_OK ? confirm_revision(ctl, &fixed->revision) : code;
-    /* A backup may not cover the time. The terminal has reported that, but the browser would not. */
+    code = code == CTL_OK ? resolve_and_check_revision(ctl, &fixed->revision) : code;
+    /* For a backup, do not label the state with the --at time: the backup may not cover it, and only the terminal
+     * has shown that warning. */
     fixed->at = ctl->source != NULL ? "" : fixed->at;
     client_free(&ctl->client);
     return code;
@@ -163,7 +166,7 @@ static int ui_run(const struct command_call *call)
     }
     ctl->options.log = NULL; /* the web UI shows the errors */
     struct ui_fixed fixed;
-    code = open_fixed(ctl, call->flags, &fixed);
+    code = select_past_state(ctl, call->flags, &fixed);
     if (code != CTL_OK) {
         return code;
     }
@@ -181,7 +184,7 @@ static int ui_run(const struct command_call *call)
         .may_write = pflag_bool(call->flags, "write"),
         .fixed = fixed,
     };
-    return serve(ctl, call, &options);
+    return serve_until_interrupt(ctl, call, &options);
 }
 
 const struct command ctl__ui_command = {

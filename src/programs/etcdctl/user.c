@@ -26,7 +26,7 @@ static const struct pflag_spec user_passwd_flags[] = {
      "prompt for the password; if false, read it from standard input", NULL},
 };
 
-static void users_simple(const void *reply, struct buf *out)
+static void print_users_simple(const void *reply, struct buf *out)
 {
     const Etcdserverpb__AuthUserListResponse *list = reply;
     auth__print_names(list->users, list->n_users, out);
@@ -36,8 +36,8 @@ static int user_list_run(const struct command_call *call)
 {
     static const struct auth_query query = {
         .method = METHOD_USER_LIST,
-        .no_args = "user list command requires no arguments",
-        .simple = users_simple,
+        .extra_args_error = "user list command requires no arguments",
+        .simple = print_users_simple,
         .title = "User",
     };
     return auth__query(call, &query);
@@ -65,7 +65,7 @@ static int prompt_password(struct ctl *ctl, const char *prompt, char **out)
 
 /* Reads the first line of standard input. Spaces are part of the password, whereas upstream etcdctl ends it at the
  * first space. */
-static int read_new_password(struct ctl *ctl, char **out)
+static int read_password_from_stdin(struct ctl *ctl, char **out)
 {
     struct buf line = {0};
     struct errbuf why = {{0}};
@@ -74,6 +74,7 @@ static int read_new_password(struct ctl *ctl, char **out)
     }
     /* Add the input that was read beyond the line, or a last line without a newline. */
     buf_append_slice(&line, buf_slice(&ctl->in));
+    /* Warn of a UTF-8 byte order mark, which password_line() removes. */
     if (text_mark_of(buf_slice(&line)) == TEXT_MARK_UTF8) {
         buf_append_str(&ctl->err, PASSWORD_MARK_DROPPED);
     }
@@ -93,12 +94,12 @@ static int read_new_password(struct ctl *ctl, char **out)
 }
 
 /* Prompts for the password twice or, with --interactive=false, reads it from standard input. */
-static int new_password(const struct command_call *call, const char *user, char **out)
+static int obtain_new_password(const struct command_call *call, const char *user, char **out)
 {
     struct ctl *ctl = ctl_of(call);
-    char *again = NULL;
+    char *confirmation = NULL;
     if (!pflag_bool(call->flags, "interactive")) {
-        return read_new_password(ctl, out);
+        return read_password_from_stdin(ctl, out);
     }
     int code = prompt_password(ctl, arena_printf(&ctl->arena, "Password of %s: ", user), out);
     if (code == CTL_OK && (*out)[0] == 0) {
@@ -107,14 +108,14 @@ static int new_password(const struct command_call *call, const char *user, char 
     if (code == CTL_OK) {
         code = prompt_password(
             ctl, arena_printf(&ctl->arena, "Type password of %s again for confirmation: ", user),
-            &again);
+            &confirmation);
     }
-    if (code == CTL_OK && again[0] == 0) {
+    if (code == CTL_OK && confirmation[0] == 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "the password was not entered a second time; to read it once from "
                          "standard input, use --interactive=false");
     }
-    return code == CTL_OK && strcmp(*out, again) != 0
+    return code == CTL_OK && strcmp(*out, confirmation) != 0
                ? ctl__fail(ctl, CTL_BAD_ARGS, "given passwords are different")
                : code;
 }
@@ -128,12 +129,15 @@ static int user_add_run(const struct command_call *call)
     int code = CTL_OK;
     etcdserverpb__auth_user_add_request__init(&request);
     authpb__user_add_options__init(&options);
-    if (!auth__has_args(call, 1, "user add command requires user name as its argument", &code)) {
+    if (!auth__require_args(call, 1, "user add command requires user name as its argument",
+                            &code)) {
         return code;
     }
     request.name = auth__argument(call, 0);
     request.options = &options;
     options.no_password = pflag_bool(call->flags, "no-password");
+    /* The password comes from the first of: --new-user-password, the argument `user:password`, a prompt or standard
+     * input. */
     char *colon = strchr(request.name, ':');
     if (options.no_password) {
         buf_append_str(&ctl->err, given[0] == 0
@@ -142,7 +146,7 @@ static int user_add_run(const struct command_call *call)
     } else if (given[0] != 0) {
         request.password = arena_strndup(&ctl->arena, given, strlen(given));
     } else if (colon == NULL) {
-        code = new_password(call, request.name, &request.password);
+        code = obtain_new_password(call, request.name, &request.password);
     } else {
         *colon = 0;
         request.password = colon + 1;
@@ -154,7 +158,8 @@ static int user_add_run(const struct command_call *call)
                          "the password is empty, so anybody could log in; for a user who "
                          "authenticates by certificate, use --no-password");
     }
-    /* An argument is taken byte for byte, as in --password, so "$(cat file)" works for both. */
+    /* A byte order mark in an argument is kept, with a warning. --password keeps it too, so "$(cat file)" works for
+     * both. */
     if (code == CTL_OK && text_mark_of(slice_str(request.password)) == TEXT_MARK_UTF8) {
         buf_append_str(&ctl->err, "Warning: the password begins with an invisible byte order mark, "
                                   "which is stored as part of it\n");
@@ -169,7 +174,8 @@ static int user_delete_run(const struct command_call *call)
     Etcdserverpb__AuthUserDeleteRequest request;
     int code = CTL_OK;
     etcdserverpb__auth_user_delete_request__init(&request);
-    if (!auth__has_args(call, 1, "user delete command requires user name as its argument", &code)) {
+    if (!auth__require_args(call, 1, "user delete command requires user name as its argument",
+                            &code)) {
         return code;
     }
     request.name = auth__argument(call, 0);
@@ -181,11 +187,12 @@ static int user_passwd_run(const struct command_call *call)
     Etcdserverpb__AuthUserChangePasswordRequest request;
     int code = CTL_OK;
     etcdserverpb__auth_user_change_password_request__init(&request);
-    if (!auth__has_args(call, 1, "user passwd command requires user name as its argument", &code)) {
+    if (!auth__require_args(call, 1, "user passwd command requires user name as its argument",
+                            &code)) {
         return code;
     }
     request.name = auth__argument(call, 0);
-    code = new_password(call, request.name, &request.password);
+    code = obtain_new_password(call, request.name, &request.password);
     if (code == CTL_OK && request.password[0] == 0) {
         return ctl__fail(ctl_of(call), CTL_BAD_ARGS,
                          "the password is empty, so anybody could log in");
@@ -199,9 +206,9 @@ static int user_grant_run(const struct command_call *call)
     Etcdserverpb__AuthUserGrantRoleRequest request;
     int code = CTL_OK;
     etcdserverpb__auth_user_grant_role_request__init(&request);
-    if (!auth__has_args(call, 2,
-                        "user grant command requires user name and role name as its argument",
-                        &code)) {
+    if (!auth__require_args(call, 2,
+                            "user grant command requires user name and role name as its argument",
+                            &code)) {
         return code;
     }
     request.user = auth__argument(call, 0);
@@ -215,7 +222,7 @@ static int user_revoke_run(const struct command_call *call)
     Etcdserverpb__AuthUserRevokeRoleRequest request;
     int code = CTL_OK;
     etcdserverpb__auth_user_revoke_role_request__init(&request);
-    if (!auth__has_args(
+    if (!auth__require_args(
             call, 2, "user revoke-role requires user name and role name as its argument", &code)) {
         return code;
     }
@@ -226,8 +233,8 @@ static int user_revoke_run(const struct command_call *call)
 }
 
 /* Fetches the permissions of each role of a user. Returns CTL_OK, or an exit code after printing the error. */
-static int get_roles(struct ctl *ctl, const Etcdserverpb__AuthUserGetResponse *user,
-                     const Etcdserverpb__AuthRoleGetResponse ***out)
+static int fetch_role_permissions(struct ctl *ctl, const Etcdserverpb__AuthUserGetResponse *user,
+                                  const Etcdserverpb__AuthRoleGetResponse ***out)
 {
     const Etcdserverpb__AuthRoleGetResponse **roles =
         arena_alloc(&ctl->arena, (user->n_roles + 1) * sizeof(*roles));
@@ -245,8 +252,9 @@ static int get_roles(struct ctl *ctl, const Etcdserverpb__AuthUserGetResponse *u
 
 /* Prints the response of `user get` with one more field:
  * "permissions":[{"role":"r","perm":[{"permType":1,"key":"...","range_end":"..."}]}] */
-static void json_of_user(struct printer *p, const Etcdserverpb__AuthUserGetResponse *user,
-                         const Etcdserverpb__AuthRoleGetResponse *const *roles)
+static void print_user_details_json(struct printer *p,
+                                    const Etcdserverpb__AuthUserGetResponse *user,
+                                    const Etcdserverpb__AuthRoleGetResponse *const *roles)
 {
     print__json(p, user);
     p->out->len--; /* remove the closing brace */
@@ -271,10 +279,10 @@ static int show_details(struct ctl *ctl, const char *name,
 {
     struct printer *p = &ctl->printer;
     const Etcdserverpb__AuthRoleGetResponse **roles = NULL;
-    int code = get_roles(ctl, user, &roles);
+    int code = fetch_role_permissions(ctl, user, &roles);
     if (code != CTL_OK || p->format == PRINT_JSON) {
         if (code == CTL_OK) {
-            json_of_user(p, user, roles);
+            print_user_details_json(p, user, roles);
         }
         return code;
     }
@@ -282,7 +290,7 @@ static int show_details(struct ctl *ctl, const char *name,
     for (size_t i = 0; i < user->n_roles; i++) {
         buf_append_byte(p->out, '\n');
         if (p->format == PRINT_FIELDS) {
-            auth__fields_of_role(p, roles[i]);
+            auth__print_role_fields(p, roles[i]);
         } else {
             auth__print_role(ctl, user->roles[i], roles[i]);
         }
@@ -307,7 +315,8 @@ static int user_get_run(const struct command_call *call)
     struct ctl_rpc rpc = {.method = METHOD_USER_GET, .request = &request};
     int code = CTL_OK;
     etcdserverpb__auth_user_get_request__init(&request);
-    if (!auth__has_args(call, 1, "user get command requires user name as its argument", &code)) {
+    if (!auth__require_args(call, 1, "user get command requires user name as its argument",
+                            &code)) {
         return code;
     }
     request.name = auth__argument(call, 0);

@@ -1,3 +1,4 @@
+/* Builds, sorts and searches a struct access, and classifies and names its items. */
 #include "programs/etcdctl/access/access.h"
 
 #include "programs/common/output/readable.h"
@@ -54,8 +55,9 @@ static int compare_role_names(const void *left, const void *right)
     return slice_cmp(*(const struct slice *)left, *(const struct slice *)right);
 }
 
-/* Upstream etcd can store a range twice, and then allows what either entry does. */
-static void sort_permissions(struct access_item *role)
+/* Sorts a role's permissions, and merges those with equal ranges into one with the union of their rights. Upstream
+ * etcd can store a range twice, and then allows what either entry does. */
+static void sort_and_merge_permissions(struct access_item *role)
 {
     struct access_permission *list = role->permissions;
     size_t last = 0;
@@ -70,7 +72,7 @@ static void sort_permissions(struct access_item *role)
     role->permission_count = last + 1;
 }
 
-static void sort_roles(struct access_item *user)
+static void sort_unique_roles(struct access_item *user)
 {
     size_t last = 0;
     qsort(user->roles, user->role_count, sizeof(*user->roles), compare_role_names);
@@ -89,10 +91,10 @@ void access_sort(struct access *access)
     }
     for (size_t i = 0; i < access->count; i++) {
         if (access->items[i].permission_count > 0) {
-            sort_permissions(&access->items[i]);
+            sort_and_merge_permissions(&access->items[i]);
         }
         if (access->items[i].role_count > 0) {
-            sort_roles(&access->items[i]);
+            sort_unique_roles(&access->items[i]);
         }
     }
 }
@@ -132,6 +134,8 @@ const char *access_rights_name(unsigned rights)
     return rights == ACCESS_READ ? "read" : rights == ACCESS_WRITE ? "write" : "readwrite";
 }
 
+/* Returns true if [key, end) covers exactly the keys with the prefix `key`: `end` is `key` without its trailing 0xff
+ * bytes, and with the last byte incremented. */
 static bool is_prefix_end(struct slice key, struct slice end)
 {
     while (key.len > 0 && key.data[key.len - 1] == 0xff) {
@@ -143,12 +147,12 @@ static bool is_prefix_end(struct slice key, struct slice end)
 
 enum access_range access_range_of(const struct access_permission *permission)
 {
-    const struct slice zero = slice_of("", 1);
+    const struct slice nul_key = slice_of("", 1);
     if (permission->end.len == 0) {
         return RANGE_KEY;
     }
-    if (slice_eq(permission->end, zero)) {
-        return slice_eq(permission->key, zero) ? RANGE_ALL_KEYS : RANGE_FROM_KEY;
+    if (slice_eq(permission->end, nul_key)) {
+        return slice_eq(permission->key, nul_key) ? RANGE_ALL_KEYS : RANGE_FROM_KEY;
     }
     return is_prefix_end(permission->key, permission->end) ? RANGE_PREFIX : RANGE_SPAN;
 }

@@ -30,7 +30,7 @@ struct access_permission {
 
 struct access_item {
     enum access_kind kind;
-    struct slice name; /* of a rule, its key */
+    struct slice name; /* for a rule (a limit or a quota), the etcd key that stores it */
     uint64_t line;     /* in a file; otherwise 0 */
     /* For a role. The role root has no permissions, because it may do everything. */
     struct access_permission *permissions;
@@ -52,6 +52,7 @@ struct access {
 
 void access_init(struct access *access);
 void access_fini(struct access *access);
+/* Returns a copy of `bytes` that lives as long as `access`. */
 struct slice access_keep(struct access *access, struct slice bytes);
 /* Copies the name. The item is valid until the next call. */
 struct access_item *access_add(struct access *access, enum access_kind kind, struct slice name);
@@ -69,6 +70,7 @@ bool access_is_hash(struct slice text);
 
 /* "read", "write" or "readwrite". */
 const char *access_rights_name(unsigned rights);
+/* The shape of a permission's range. RANGE_SPAN is any [key, end) that has none of the other shapes. */
 enum access_range { RANGE_ALL_KEYS, RANGE_PREFIX, RANGE_FROM_KEY, RANGE_KEY, RANGE_SPAN };
 enum access_range access_range_of(const struct access_permission *permission);
 /* Appends text that is safe to print: `role web`, `quota web/`, `limit user web`. */
@@ -97,7 +99,7 @@ enum access_op {
     OP_ADD_USER,
     OP_SET_PASSWORD,
     OP_GRANT_ROLE,
-    OP_NARROW_PERMISSION, /* This one and all later ones are deletions. */
+    OP_NARROW_PERMISSION, /* Removes read or write from readwrite. It and all later ops count as deletions. */
     OP_REVOKE_ROLE,
     OP_REVOKE_PERMISSION,
     OP_DELETE_USER,

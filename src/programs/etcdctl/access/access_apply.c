@@ -1,4 +1,5 @@
-/* Makes the calls for one step of a plan. */
+/* Applies one step of a plan (access.h) to the cluster. Each step is a single request, except for narrowing a
+ * permission, which may need a temporary role: see narrow_permission(). */
 #include "programs/etcdctl/access/access_cluster.h"
 
 #include "base/digest.h"
@@ -10,16 +11,18 @@
 
 #include <inttypes.h>
 
-#define BRIDGE_ROLE "etcdctl-import-temporary"
+#define TEMPORARY_ROLE "etcdctl-import-temporary"
 
 #define NEW_REQUEST(ctl, name) pb_new(&(ctl)->arena, &etcdserverpb__##name##_request__descriptor)
 
-static char *text_of(struct ctl *ctl, struct slice name)
+static char *escaped_text(struct ctl *ctl, struct slice name)
 {
     return pb_text_escape(&ctl->arena, name);
 }
 
-static int change(struct ctl *ctl, enum method_id method, const void *request)
+/* Sends a request that modifies the cluster. Records that the command may have changed something, unless the status
+ * proves that the request was rejected. */
+static int send_change(struct ctl *ctl, enum method_id method, const void *request)
 {
     struct ctl_rpc rpc = {.method = method, .request = request};
     int code = ctl__request(ctl, &rpc);
@@ -35,15 +38,15 @@ static int change(struct ctl *ctl, enum method_id method, const void *request)
 static int add_role(struct ctl *ctl, struct slice role)
 {
     Etcdserverpb__AuthRoleAddRequest *request = NEW_REQUEST(ctl, auth_role_add);
-    request->name = text_of(ctl, role);
-    return change(ctl, METHOD_ROLE_ADD, request);
+    request->name = escaped_text(ctl, role);
+    return send_change(ctl, METHOD_ROLE_ADD, request);
 }
 
 static int delete_role(struct ctl *ctl, struct slice role)
 {
     Etcdserverpb__AuthRoleDeleteRequest *request = NEW_REQUEST(ctl, auth_role_delete);
-    request->role = text_of(ctl, role);
-    return change(ctl, METHOD_ROLE_DELETE, request);
+    request->role = escaped_text(ctl, role);
+    return send_change(ctl, METHOD_ROLE_DELETE, request);
 }
 
 static int grant_permission(struct ctl *ctl, struct slice role,
@@ -51,7 +54,7 @@ static int grant_permission(struct ctl *ctl, struct slice role,
 {
     Etcdserverpb__AuthRoleGrantPermissionRequest *request =
         NEW_REQUEST(ctl, auth_role_grant_permission);
-    request->name = text_of(ctl, role);
+    request->name = escaped_text(ctl, role);
     request->perm = pb_new(&ctl->arena, &authpb__permission__descriptor);
     request->perm->key = pb_binary(permission->key);
     request->perm->range_end = pb_binary(permission->end);
@@ -59,7 +62,7 @@ static int grant_permission(struct ctl *ctl, struct slice role,
                               : permission->rights == ACCESS_WRITE
                                   ? AUTHPB__PERMISSION__TYPE__WRITE
                                   : AUTHPB__PERMISSION__TYPE__READWRITE;
-    return change(ctl, METHOD_ROLE_GRANT, request);
+    return send_change(ctl, METHOD_ROLE_GRANT, request);
 }
 
 static int revoke_permission(struct ctl *ctl, struct slice role,
@@ -67,85 +70,88 @@ static int revoke_permission(struct ctl *ctl, struct slice role,
 {
     Etcdserverpb__AuthRoleRevokePermissionRequest *request =
         NEW_REQUEST(ctl, auth_role_revoke_permission);
-    request->role = text_of(ctl, role);
+    request->role = escaped_text(ctl, role);
     request->key = pb_binary(permission->key);
     request->range_end = pb_binary(permission->end);
-    return change(ctl, METHOD_ROLE_REVOKE, request);
+    return send_change(ctl, METHOD_ROLE_REVOKE, request);
 }
 
 static int grant_role(struct ctl *ctl, struct slice user, struct slice role)
 {
     Etcdserverpb__AuthUserGrantRoleRequest *request = NEW_REQUEST(ctl, auth_user_grant_role);
-    request->user = text_of(ctl, user);
-    request->role = text_of(ctl, role);
-    return change(ctl, METHOD_USER_GRANT, request);
+    request->user = escaped_text(ctl, user);
+    request->role = escaped_text(ctl, role);
+    return send_change(ctl, METHOD_USER_GRANT, request);
 }
 
 static int revoke_role(struct ctl *ctl, struct slice user, struct slice role)
 {
     Etcdserverpb__AuthUserRevokeRoleRequest *request = NEW_REQUEST(ctl, auth_user_revoke_role);
-    request->name = text_of(ctl, user);
-    request->role = text_of(ctl, role);
-    return change(ctl, METHOD_USER_REVOKE, request);
+    request->name = escaped_text(ctl, user);
+    request->role = escaped_text(ctl, role);
+    return send_change(ctl, METHOD_USER_REVOKE, request);
 }
 
-/* Grants the temporary role `bridge` to each user in `users` who has `role` and is not in `skipped`, which may be
- * NULL. */
-static int grant_bridge(struct ctl *ctl, const struct access *users, const struct access *skipped,
-                        struct slice role, struct slice bridge)
+/* Grants `temporary_role` to each user in `users` who has `role` and is not in `skipped`, which may be NULL. */
+static int grant_temporary_role(struct ctl *ctl, const struct access *users,
+                                const struct access *skipped, struct slice role,
+                                struct slice temporary_role)
 {
     int code = CTL_OK;
     for (size_t i = 0; code == CTL_OK && i < users->count; i++) {
         const struct access_item *user = &users->items[i];
         if (access_has_role(user, role) &&
             (skipped == NULL || access_find(skipped, ACCESS_USER, user->name) == NULL)) {
-            code = grant_role(ctl, user->name, bridge);
+            code = grant_role(ctl, user->name, temporary_role);
         }
     }
     return code;
 }
 
-/* Compatibility: if a role has several ranges with one first key, upstream etcd may add the narrower permission and
- * keep the wider one. The range must then be revoked and granted again, and a temporary role covers the gap. */
+/* Reduces a role's rights on a range, by granting the narrower permission over the wider one.
+ *
+ * Compatibility: if a role has several ranges with the same first key, upstream etcd may keep the wider permission
+ * too. The range is then revoked and granted again. Meanwhile the role's users hold a temporary role with the
+ * narrower permission, so that they never lose it. */
 static int narrow_permission(struct ctl *ctl, const struct access *cluster,
                              const struct access *file, const struct access_step *step)
 {
     struct slice role = step->item->name;
-    struct access now;
-    access_init(&now);
+    struct access reloaded;
+    access_init(&reloaded);
     int code = grant_permission(ctl, role, &step->permission);
-    code = code == CTL_OK ? access_load_role(ctl, role, &now) : code;
+    code = code == CTL_OK ? access_load_role(ctl, role, &reloaded) : code;
     const struct access_permission *stored =
-        now.count == 0 ? NULL : access_find_range(&now.items[0], &step->permission);
-    bool is_wider = stored != NULL && stored->rights != step->permission.rights;
-    access_fini(&now);
-    if (code != CTL_OK || !is_wider) {
+        reloaded.count == 0 ? NULL : access_find_range(&reloaded.items[0], &step->permission);
+    bool is_still_wider = stored != NULL && stored->rights != step->permission.rights;
+    access_fini(&reloaded);
+    if (code != CTL_OK || !is_still_wider) {
         return code;
     }
-    struct slice bridge =
-        slice_str(arena_printf(&ctl->arena, BRIDGE_ROLE "-%016" PRIx64, env_random_u64(ctl->env)));
-    code = add_role(ctl, bridge);
-    code = code == CTL_OK ? grant_permission(ctl, bridge, &step->permission) : code;
-    code = code == CTL_OK ? grant_bridge(ctl, file, NULL, role, bridge) : code;
-    code = code == CTL_OK ? grant_bridge(ctl, cluster, file, role, bridge) : code;
+    struct slice temporary_role = slice_str(
+        arena_printf(&ctl->arena, TEMPORARY_ROLE "-%016" PRIx64, env_random_u64(ctl->env)));
+    code = add_role(ctl, temporary_role);
+    code = code == CTL_OK ? grant_permission(ctl, temporary_role, &step->permission) : code;
+    code = code == CTL_OK ? grant_temporary_role(ctl, file, NULL, role, temporary_role) : code;
+    code = code == CTL_OK ? grant_temporary_role(ctl, cluster, file, role, temporary_role) : code;
     code = code == CTL_OK ? revoke_permission(ctl, role, &step->permission) : code;
     code = code == CTL_OK ? grant_permission(ctl, role, &step->permission) : code;
-    code = code == CTL_OK ? delete_role(ctl, bridge) : code;
+    code = code == CTL_OK ? delete_role(ctl, temporary_role) : code;
     if (code != CTL_OK) {
         outcome_note(ctl, "the role %s may be left; delete it after the next import",
-                     (const char *)bridge.data);
+                     (const char *)temporary_role.data);
     }
     return code;
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
-/* UserAdd accepts no hash, and upstream etcd would let the user log in with an empty password. So the user gets a
- * random password. */
+/* Creates a user with a random password, which a later step may replace with the file's hash. UserAdd accepts no
+ * hash, and upstream etcd would otherwise let the user log in with an empty password. */
 static int add_user(struct ctl *ctl, const struct access_item *user)
 {
     Etcdserverpb__AuthUserAddRequest *request = NEW_REQUEST(ctl, auth_user_add);
-    request->name = text_of(ctl, user->name);
+    request->name = escaped_text(ctl, user->name);
     request->options = pb_new(&ctl->arena, &authpb__user_add_options__descriptor);
     request->options->no_password = user->has_no_password;
     if (!user->has_no_password) {
@@ -154,7 +160,7 @@ static int add_user(struct ctl *ctl, const struct access_item *user)
         request->password =
             arena_printf(&ctl->arena, "%016" PRIx64 "%016" PRIx64, random[0], random[1]);
     }
-    return change(ctl, METHOD_USER_ADD, request);
+    return send_change(ctl, METHOD_USER_ADD, request);
 }
 
 static int set_password(struct ctl *ctl, const struct access_item *user)
@@ -163,17 +169,17 @@ static int set_password(struct ctl *ctl, const struct access_item *user)
         NEW_REQUEST(ctl, auth_user_change_password);
     struct buf hash = {0};
     base64_encode(user->password_hash, &hash);
-    request->name = text_of(ctl, user->name);
-    request->hashedpassword = text_of(ctl, buf_slice(&hash));
+    request->name = escaped_text(ctl, user->name);
+    request->hashedpassword = escaped_text(ctl, buf_slice(&hash));
     buf_fini(&hash);
-    return change(ctl, METHOD_USER_PASSWORD, request);
+    return send_change(ctl, METHOD_USER_PASSWORD, request);
 }
 
 static int delete_user(struct ctl *ctl, struct slice user)
 {
     Etcdserverpb__AuthUserDeleteRequest *request = NEW_REQUEST(ctl, auth_user_delete);
-    request->name = text_of(ctl, user);
-    return change(ctl, METHOD_USER_DELETE, request);
+    request->name = escaped_text(ctl, user);
+    return send_change(ctl, METHOD_USER_DELETE, request);
 }
 
 /* ---- limits and quotas ----------------------------------------------------------------------- */
@@ -185,7 +191,7 @@ static int set_rule(struct ctl *ctl, const struct access_item *item)
     rule_write_value(&item->rule, &value);
     request->key = pb_binary(item->name);
     request->value = pb_binary(buf_slice(&value));
-    int code = change(ctl, METHOD_PUT, request);
+    int code = send_change(ctl, METHOD_PUT, request);
     buf_fini(&value);
     return code;
 }
@@ -194,7 +200,7 @@ static int delete_rule(struct ctl *ctl, struct slice key)
 {
     Etcdserverpb__DeleteRangeRequest *request = NEW_REQUEST(ctl, delete_range);
     request->key = pb_binary(key);
-    return change(ctl, METHOD_DELETE, request);
+    return send_change(ctl, METHOD_DELETE, request);
 }
 
 int access_apply(struct ctl *ctl, const struct access *cluster, const struct access *file,

@@ -16,6 +16,7 @@ struct access_export {
     struct backup_file snapshot;
 };
 
+/* Loads the users and roles from the backup snapshot that the read is based on. */
 static enum err export_on_snapshot(void *ctx, struct backup_folder *folder,
                                    const struct backup_file *snapshot, struct errbuf *why)
 {
@@ -27,6 +28,8 @@ static enum err export_on_snapshot(void *ctx, struct backup_folder *folder,
                                 why);
 }
 
+/* Reads the limits and quotas at the requested revision of a backup. Users and roles have no revisions, so they come
+ * from a snapshot, through export_on_snapshot(). */
 static int read_backup(const struct command_call *call, struct access_export *export)
 {
     struct ctl *ctl = ctl_of(call);
@@ -55,7 +58,7 @@ static int read_backup(const struct command_call *call, struct access_export *ex
  * states. */
 static int read_until_stable(struct ctl *ctl, struct access *access)
 {
-    struct buf last = {0};
+    struct buf previous_text = {0};
     bool is_stable = false;
     int code = CTL_OK;
     for (int i = 0; i < READS_MAX && code == CTL_OK && !is_stable; i++) {
@@ -64,11 +67,11 @@ static int read_until_stable(struct ctl *ctl, struct access *access)
         access_init(access);
         code = access_load(ctl, access);
         access_write(access, false, &text);
-        is_stable = slice_eq(buf_slice(&text), buf_slice(&last));
-        buf_fini(&last);
-        last = text;
+        is_stable = slice_eq(buf_slice(&text), buf_slice(&previous_text));
+        buf_fini(&previous_text);
+        previous_text = text;
     }
-    buf_fini(&last);
+    buf_fini(&previous_text);
     if (code == CTL_OK && !is_stable) {
         return ctl__fail(ctl, CTL_ERROR,
                          "users, roles, limits or quotas keep changing; run the command again");

@@ -1,7 +1,11 @@
 /* etcdctl import --access: makes the cluster's users, roles, limits and quotas match a file.
  *
  * The API has no transactions for users and roles. So everything that can be refused is checked before the first
- * change, the steps are safe to stop between (enum access_op), and the result is read again at the end. */
+ * change, the steps are safe to stop between (enum access_op), and the result is read again at the end.
+ *
+ *   1. make_plan() reads the cluster, computes the steps and checks them.
+ *   2. run_plan() has the deletions approved, and applies the steps, or only prints them with --dry-run.
+ *   3. verify_cluster_matches() plans again, and expects no steps. */
 #include "programs/etcdctl/access/access_cluster.h"
 
 #include "base/version.h"
@@ -17,15 +21,15 @@ enum action { ACTION_CREATE, ACTION_UPDATE, ACTION_DELETE, ACTION_COUNT };
 
 struct access_import {
     struct ctl *ctl;
-    bool is_dry;
+    bool is_dry_run;
     struct access_plan_options options;
     struct access file;
     struct access cluster;
     struct buf plan;
     struct access_step *steps; /* in `plan` */
     size_t count;
-    uint64_t reported[ACTION_COUNT];
-    struct buf listed; /* the reported steps as JSON, each after a comma */
+    uint64_t reported[ACTION_COUNT]; /* number of steps printed so far, by action */
+    struct buf changes_json;         /* the reported steps as JSON, each after a comma */
 };
 
 /* ---- steps as text --------------------------------------------------------------------------- */
@@ -48,6 +52,7 @@ static void write_permission(const struct access_permission *permission, struct 
     }
 }
 
+/* Appends `before`, and then the maxima that a limit or quota sets, as name=value. */
 static void write_bounds(const char *before, const struct rule *rule, struct buf *out)
 {
     buf_append_str(out, before);
@@ -59,7 +64,8 @@ static void write_bounds(const char *before, const struct rule *rule, struct buf
     buf_append_str(out, rule->is_report_only ? " report_only" : "");
 }
 
-static enum action describe(const struct access_step *step, struct buf *out)
+/* Appends a step as text, such as `role web: read prefix a/`, and returns the action under which it is counted. */
+static enum action describe_step(const struct access_step *step, struct buf *out)
 {
     const struct access_permission *old = NULL;
     bool is_update = step->op == OP_SET_PASSWORD && step->before != NULL;
@@ -94,12 +100,12 @@ static void report_step(struct access_import *import, const struct access_step *
 {
     static const char *const actions[] = {"create", "update", "delete"};
     struct buf text = {0};
-    enum action action = describe(step, &text);
+    enum action action = describe_step(step, &text);
     import->reported[action]++;
     if (outcome_is_json(import->ctl)) {
-        buf_printf(&import->listed, ",{\"action\":\"%s\",\"item\":", actions[action]);
-        json_append_string(&import->listed, buf_slice(&text));
-        buf_append_byte(&import->listed, '}');
+        buf_printf(&import->changes_json, ",{\"action\":\"%s\",\"item\":", actions[action]);
+        json_append_string(&import->changes_json, buf_slice(&text));
+        buf_append_byte(&import->changes_json, '}');
     } else {
         buf_printf(&import->ctl->out, "%c %s\n",
                    step->op == OP_NARROW_PERMISSION ? '~' : "+~-"[action], buf_cstr(&text));
@@ -112,21 +118,21 @@ static void report_counts(const struct access_import *import)
 {
     struct ctl *ctl = import->ctl;
     const uint64_t *counts = import->reported;
-    struct slice listed = buf_slice(&import->listed);
+    struct slice changes_json = buf_slice(&import->changes_json);
     outcome_count(ctl, "created", counts[ACTION_CREATE]);
     outcome_count(ctl, "updated", counts[ACTION_UPDATE]);
     outcome_count(ctl, "deleted", counts[ACTION_DELETE]);
-    if (import->is_dry) {
+    if (import->is_dry_run) {
         buf_append_str(outcome_field(ctl, "dry_run"), "true");
     }
     struct buf *out = outcome_field(ctl, "changes");
     buf_append_byte(out, '[');
-    buf_append_slice(out, slice_skip(listed, listed.len > 0));
+    buf_append_slice(out, slice_skip(changes_json, changes_json.len > 0));
     buf_append_byte(out, ']');
     if (!outcome_is_json(ctl)) {
         buf_printf(&ctl->out, "%" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted%s\n",
                    counts[ACTION_CREATE], counts[ACTION_UPDATE], counts[ACTION_DELETE],
-                   import->is_dry ? " (dry run: nothing is written)" : "");
+                   import->is_dry_run ? " (dry run: nothing is written)" : "");
     }
 }
 
@@ -166,7 +172,8 @@ static void identify_caller(struct access_import *import)
     }
 }
 
-static bool compares_passwords(const struct access_import *import)
+/* Returns true if the file has a password hash for an existing user, which must be compared with the stored hash. */
+static bool needs_stored_hashes(const struct access_import *import)
 {
     for (size_t i = 0; i < import->file.count; i++) {
         const struct access_item *user = &import->file.items[i];
@@ -181,11 +188,11 @@ static bool compares_passwords(const struct access_import *import)
 /* Returns true if all members accept a password hash. Compatibility: etcd 3.4 ignores the hash of a request, and would
  * set the empty password. An unresponsive member can run 3.4 only in a cluster with 3.5, or with etcd.c, which sends it
  * a random password instead. */
-static bool takes_hashes(struct ctl *ctl)
+static bool members_accept_hashes(struct ctl *ctl)
 {
     struct ctl_rpc list;
-    uint32_t oldest = UINT32_MAX;
-    bool is_any_silent = false;
+    uint32_t oldest_minor = UINT32_MAX;
+    bool has_unknown_version = false;
     if (!ctl__member_list(ctl, ctl->client, true, &list)) {
         return false;
     }
@@ -198,12 +205,13 @@ static bool takes_hashes(struct ctl *ctl)
             ctl__ask_status(ctl, member->clienturls[0], &rpc) == CTL_OK && rpc.reply != NULL &&
             version_read(slice_str(((const Etcdserverpb__StatusResponse *)rpc.reply)->version),
                          &version) == ERR_OK) {
-            oldest = MIN(version.minor, oldest);
+            oldest_minor = MIN(version.minor, oldest_minor);
         } else {
-            is_any_silent = true;
+            has_unknown_version = true;
         }
     }
-    return oldest != UINT32_MAX && oldest >= (is_any_silent ? 6 : 5);
+    /* Every known version must be 3.5 or later, or 3.6 or later if some member's version is unknown. */
+    return oldest_minor != UINT32_MAX && oldest_minor >= (has_unknown_version ? 6 : 5);
 }
 
 static bool has_step(const struct access_import *import, enum access_op op)
@@ -217,8 +225,8 @@ static bool has_step(const struct access_import *import, enum access_op op)
 }
 
 /* Returns why a password is not set, or NULL. */
-static const char *password_obstacle(const struct access_import *import,
-                                     const struct access_step *step, bool takes_hash)
+static const char *reason_to_skip_password(const struct access_import *import,
+                                           const struct access_step *step, bool is_hash_accepted)
 {
     if (step->before != NULL &&
         access_must_stay_admin(&import->cluster, &import->options, step->item->name)) {
@@ -227,17 +235,19 @@ static const char *password_obstacle(const struct access_import *import,
     if (step->before != NULL && step->before->has_no_password) {
         return "the user was created with no_password; delete it first";
     }
-    return takes_hash ? NULL : "a member runs or may run etcd 3.4, which accepts no hash";
+    return is_hash_accepted ? NULL : "a member runs or may run etcd 3.4, which accepts no hash";
 }
 
+/* Removes the password steps that cannot be applied safely from the plan, with a warning for each. */
 static void drop_unsafe_passwords(struct access_import *import)
 {
-    bool takes_hash = has_step(import, OP_SET_PASSWORD) && takes_hashes(import->ctl);
+    bool is_hash_accepted = has_step(import, OP_SET_PASSWORD) && members_accept_hashes(import->ctl);
     size_t kept = 0;
     for (size_t i = 0; i < import->count; i++) {
         const struct access_step *step = &import->steps[i];
-        const char *obstacle =
-            step->op == OP_SET_PASSWORD ? password_obstacle(import, step, takes_hash) : NULL;
+        const char *obstacle = step->op == OP_SET_PASSWORD
+                                   ? reason_to_skip_password(import, step, is_hash_accepted)
+                                   : NULL;
         if (obstacle == NULL) {
             import->steps[kept++] = *step;
         } else {
@@ -248,7 +258,8 @@ static void drop_unsafe_passwords(struct access_import *import)
     import->count = kept;
 }
 
-static void remark_on_step(struct ctl *ctl, const struct access_step *step)
+/* Warns of likely mistakes: a `*` in a key or name, and a new user who cannot log in with a password. */
+static void warn_about_step(struct ctl *ctl, const struct access_step *step)
 {
     const struct access_item *item = step->item;
     struct slice subject = step->op == OP_SET_RULE && step->before == NULL ? item->rule.subject
@@ -266,6 +277,7 @@ static void remark_on_step(struct ctl *ctl, const struct access_step *step)
     }
 }
 
+/* Fails if the new limits and quotas would exceed RULES_MAX, and reports members that would not enforce them. */
 static int check_rule_steps(struct access_import *import)
 {
     size_t rules = 0;
@@ -291,7 +303,7 @@ static int make_plan(struct access_import *import)
     struct errbuf why;
     int code = access_load(ctl, &import->cluster);
     code = code == CTL_OK ? access_check_rules(ctl, &import->cluster) : code;
-    if (code == CTL_OK && compares_passwords(import)) {
+    if (code == CTL_OK && needs_stored_hashes(import)) {
         code = access_load_secrets(ctl, &import->cluster);
     }
     if (code != CTL_OK) {
@@ -308,7 +320,7 @@ static int make_plan(struct access_import *import)
     import->count = import->plan.len / sizeof(*import->steps);
     drop_unsafe_passwords(import);
     for (size_t i = 0; i < import->count; i++) {
-        remark_on_step(ctl, &import->steps[i]);
+        warn_about_step(ctl, &import->steps[i]);
     }
     return has_step(import, OP_SET_RULE) ? check_rule_steps(import) : CTL_OK;
 }
@@ -317,22 +329,23 @@ static int make_plan(struct access_import *import)
 
 /* Reads the cluster again, and fails if it still differs from the file. Passwords are not compared, because that would
  * need another snapshot. */
-static int verify(struct access_import *import)
+static int verify_cluster_matches(struct access_import *import)
 {
     struct ctl *ctl = import->ctl;
     struct access now;
-    struct buf left = {0};
+    struct buf remaining_steps = {0};
     struct errbuf why;
     access_init(&now);
     int code = access_load(ctl, &now);
     code = code == CTL_OK ? access_check_rules(ctl, &now) : code;
-    bool differs =
-        code == CTL_OK && access_plan(&now, &import->file, &import->options, &left, &why) != ERR_OK;
-    for (size_t at = 0; at < left.len; at += sizeof(struct access_step)) {
+    bool differs = code == CTL_OK && access_plan(&now, &import->file, &import->options,
+                                                 &remaining_steps, &why) != ERR_OK;
+    for (size_t offset = 0; offset < remaining_steps.len; offset += sizeof(struct access_step)) {
         differs |=
-            ((const struct access_step *)(const void *)(left.data + at))->op != OP_SET_PASSWORD;
+            ((const struct access_step *)(const void *)(remaining_steps.data + offset))->op !=
+            OP_SET_PASSWORD;
     }
-    buf_fini(&left);
+    buf_fini(&remaining_steps);
     access_fini(&now);
     return differs ? ctl__fail(ctl, CTL_ERROR,
                                "the cluster still differs from %s, because another client has "
@@ -359,7 +372,7 @@ static int apply_steps(struct access_import *import)
         }
         report_step(import, step);
     }
-    return import->count > 0 ? verify(import) : CTL_OK;
+    return import->count > 0 ? verify_cluster_matches(import) : CTL_OK;
 }
 
 static int run_plan(struct access_import *import)
@@ -368,17 +381,17 @@ static int run_plan(struct access_import *import)
     uint64_t deletions = 0;
     for (size_t i = 0; i < import->count; i++) {
         deletions += import->steps[i].op >= OP_NARROW_PERMISSION;
-        if (import->is_dry) {
+        if (import->is_dry_run) {
             report_step(import, &import->steps[i]);
         }
     }
     outcome_name_deletions(ctl, "item");
-    int code =
-        import->is_dry ? outcome_approve_dry_run(ctl, deletions) : outcome_approve(ctl, deletions);
+    int code = import->is_dry_run ? outcome_approve_dry_run(ctl, deletions)
+                                  : outcome_approve(ctl, deletions);
     if (code != CTL_OK) {
         return code;
     }
-    code = import->is_dry ? outcome_of_dry_run(ctl, import->count) : apply_steps(import);
+    code = import->is_dry_run ? outcome_of_dry_run(ctl, import->count) : apply_steps(import);
     report_counts(import);
     return code;
 }
@@ -386,19 +399,20 @@ static int run_plan(struct access_import *import)
 int access_import_run(const struct command_call *call, const char *name, text_input_read_fn *read,
                       void *ctx)
 {
-    static const char *const for_keys[] = {"encoding", "if-unchanged", "include-leased", "prune"};
+    static const char *const key_only_flags[] = {"encoding", "if-unchanged", "include-leased",
+                                                 "prune"};
     struct ctl *ctl = ctl_of(call);
     struct errbuf why;
-    for (size_t i = 0; i < ARRAY_LEN(for_keys); i++) {
-        if (pflag_changed(call->flags, for_keys[i])) {
+    for (size_t i = 0; i < ARRAY_LEN(key_only_flags); i++) {
+        if (pflag_changed(call->flags, key_only_flags[i])) {
             return ctl__fail(ctl, CTL_BAD_ARGS, "--%s applies to keys, and not with --access%s",
-                             for_keys[i],
-                             strcmp(for_keys[i], "prune") == 0 ? "; use --prune-all" : "");
+                             key_only_flags[i],
+                             strcmp(key_only_flags[i], "prune") == 0 ? "; use --prune-all" : "");
         }
     }
     struct access_import import = {
         .ctl = ctl,
-        .is_dry = pflag_bool(call->flags, "dry-run"),
+        .is_dry_run = pflag_bool(call->flags, "dry-run"),
         .options = {.file = name, .prunes = pflag_bool(call->flags, "prune-all")}};
     access_init(&import.file);
     access_init(&import.cluster);
@@ -408,7 +422,7 @@ int access_import_run(const struct command_call *call, const char *name, text_in
                    ? make_plan(&import)
                    : ctl__fail(ctl, is_invalid ? CTL_INVALID_INPUT : CTL_ERROR, "%s", why.text);
     code = code == CTL_OK ? run_plan(&import) : code;
-    buf_fini(&import.listed);
+    buf_fini(&import.changes_json);
     buf_fini(&import.plan);
     access_fini(&import.cluster);
     access_fini(&import.file);

@@ -28,7 +28,7 @@ static void add_role(struct access *access, struct slice name, Authpb__Permissio
     }
 }
 
-static struct slice name_bytes(struct access *access, const char *text)
+static struct slice unescape_name(struct access *access, const char *text)
 {
     return access_keep(access, pb_text_bytes(&access->arena, slice_str(text)));
 }
@@ -39,15 +39,16 @@ static struct access_item *add_user(struct access *access, struct slice name, ch
     struct access_item *user = access_add(access, ACCESS_USER, name);
     user->roles = arena_alloc(&access->arena, (count + 1) * sizeof(*user->roles));
     for (; user->role_count < count; user->role_count++) {
-        user->roles[user->role_count] = name_bytes(access, roles[user->role_count]);
+        user->roles[user->role_count] = unescape_name(access, roles[user->role_count]);
     }
     return user;
 }
 
 /* ---- through the API ------------------------------------------------------------------------- */
 
-/* Leaves rpc->reply NULL if the user or role has been deleted since it was listed. */
-static int get_listed(struct ctl *ctl, struct ctl_rpc *rpc)
+/* Sends a UserGet or RoleGet request. If the user or role was deleted after it was listed, it returns CTL_OK and
+ * leaves rpc->reply NULL. */
+static int request_allowing_not_found(struct ctl *ctl, struct ctl_rpc *rpc)
 {
     rpc->deadline = ctl__deadline(ctl);
     return ctl__call(ctl, ctl->client, rpc) || strstr(rpc->error, " name not found") != NULL
@@ -61,7 +62,7 @@ static int load_role(struct ctl *ctl, struct slice name, struct access *out)
     etcdserverpb__auth_role_get_request__init(&request);
     request.role = pb_text_escape(&out->arena, name);
     struct ctl_rpc rpc = {.method = METHOD_ROLE_GET, .request = &request, .arena = &out->arena};
-    int code = get_listed(ctl, &rpc);
+    int code = request_allowing_not_found(ctl, &rpc);
     const Etcdserverpb__AuthRoleGetResponse *reply = rpc.reply;
     if (reply != NULL) {
         add_role(out, name, reply->perm, reply->n_perm);
@@ -75,10 +76,10 @@ static int load_user(struct ctl *ctl, char *name, struct access *out)
     etcdserverpb__auth_user_get_request__init(&request);
     request.name = name;
     struct ctl_rpc rpc = {.method = METHOD_USER_GET, .request = &request, .arena = &out->arena};
-    int code = get_listed(ctl, &rpc);
+    int code = request_allowing_not_found(ctl, &rpc);
     const Etcdserverpb__AuthUserGetResponse *reply = rpc.reply;
     if (reply != NULL) {
-        (void)add_user(out, name_bytes(out, name), reply->roles, reply->n_roles);
+        (void)add_user(out, unescape_name(out, name), reply->roles, reply->n_roles);
     }
     return code;
 }
@@ -90,7 +91,8 @@ int access_load_role(struct ctl *ctl, struct slice name, struct access *out)
     return code;
 }
 
-/* An invalid rule has no effect, and `etcdctl limit list` reports it. */
+/* Adds the limits and quotas that are stored at `revision` (0: the latest). Invalid rules are skipped: they have no
+ * effect, and `etcdctl limit list` reports them. */
 int access_load_rules(struct ctl *ctl, int64_t revision, struct access *out)
 {
     const Etcdserverpb__RangeResponse *page = NULL;
@@ -106,6 +108,7 @@ int access_load_rules(struct ctl *ctl, int64_t revision, struct access *out)
                                                              kv->lease, &rule, &why) == ERR_OK) {
                 struct access_item *item = access_add(out, ACCESS_RULE, pb_bytes(kv->key));
                 item->rule = rule;
+                /* The subject is the end of the key. Point it at the item's copy, which outlives the page. */
                 item->rule.subject = slice_skip(item->name, item->name.len - rule.subject.len);
             }
         }
@@ -130,7 +133,7 @@ int access_load(struct ctl *ctl, struct access *out)
     const Etcdserverpb__AuthRoleListResponse *role_list = roles.reply;
     const Etcdserverpb__AuthUserListResponse *user_list = users.reply;
     for (size_t i = 0; code == CTL_OK && i < role_list->n_roles; i++) {
-        code = load_role(ctl, name_bytes(out, role_list->roles[i]), out);
+        code = load_role(ctl, unescape_name(out, role_list->roles[i]), out);
     }
     for (size_t i = 0; code == CTL_OK && i < user_list->n_users; i++) {
         code = load_user(ctl, user_list->users[i], out);
@@ -146,6 +149,7 @@ int access_check_rules(struct ctl *ctl, const struct access *access)
     for (size_t i = 0; i < access->count; i++) {
         stored += access->items[i].kind == ACCESS_RULE;
     }
+    /* Compare the number of stored rules with the number enforced. Above RULES_MAX they differ anyway. */
     if (code == CTL_OK && active != NULL && stored <= RULES_MAX && active->n_rules != stored) {
         return ctl__fail(ctl, CTL_ERROR,
                          "the endpoint shows other limits and quotas than the members enforce; if "
@@ -213,12 +217,12 @@ FALLIBLE access_load_snapshot(struct disk *disk, const char *path, struct access
 
 struct secrets_download {
     struct download download;
-    bool is_over;
+    bool is_done;
 };
 
 static void secrets_on_downloaded(struct download *download)
 {
-    CONTAINER_OF(download, struct secrets_download, download)->is_over = true;
+    CONTAINER_OF(download, struct secrets_download, download)->is_done = true;
 }
 
 static FALLIBLE download_snapshot(struct ctl *ctl, const char *path, struct errbuf *why)
@@ -235,11 +239,12 @@ static FALLIBLE download_snapshot(struct ctl *ctl, const char *path, struct errb
     TRY(disk_open(ctl->env->disk, path, FILE_WRITE | FILE_CREATE, &file, why));
     fetch.download.file = file;
     download_start(&fetch.download);
-    ctl__wait(ctl, &fetch.is_over);
+    ctl__wait(ctl, &fetch.is_done);
     file_close(&file);
     return fetch.download.has_failed ? errf(why, ERR_IO, "%s", fetch.download.why.text) : ERR_OK;
 }
 
+/* Copies each user's password hash and no_password option from `snapshot` into `access`. */
 static FALLIBLE copy_secrets(const struct access *snapshot, struct access *access,
                              struct errbuf *why)
 {

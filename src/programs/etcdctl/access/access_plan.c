@@ -1,4 +1,11 @@
-/* Compares a cluster's access with a file's. An item of the file is made to match it exactly. */
+/* Computes the steps that make a cluster's roles, users and rules (limits and quotas) match a file.
+ *
+ * Each item of the file is made to match exactly; items that only the cluster has are deleted only when pruning.
+ * Steps are collected per operation, and concatenated in the safe order of enum access_op. The plan fails if it
+ * could lock out root or the caller.
+ *
+ * plan_role(), plan_user() and plan_rule() get a step with `item` (from the file) and `before` (from the cluster)
+ * set, and use it as the template of the steps that they add. */
 #include "programs/etcdctl/access/access.h"
 
 #include "programs/common/output/readable.h"
@@ -20,8 +27,8 @@ static void add_step(struct access_planner *planner, struct access_step step)
     buf_append(&planner->steps[step.op], &step, sizeof(step));
 }
 
-static FALLIBLE refuse(const struct access_planner *planner, enum err err,
-                       const struct access_item *item, const char *problem)
+static FALLIBLE fail_on_item(const struct access_planner *planner, enum err err,
+                             const struct access_item *item, const char *problem)
 {
     struct buf text = {0};
     buf_append_str(&text, planner->options->file);
@@ -57,7 +64,8 @@ static bool is_valid_range(const struct access_permission *permission)
                                        slice_cmp(permission->key, permission->end) < 0);
 }
 
-/* A change from read to write passes through readwrite, because another role may still be losing or gaining either. */
+/* Adds the steps that create a role and grant, narrow and revoke its permissions. A change from read to write first
+ * grants readwrite and later narrows it, so that a user whose read access moves to another role has no gap. */
 static FALLIBLE plan_role(struct access_planner *planner, struct access_step step)
 {
     const struct access_item *role = step.item;
@@ -69,18 +77,18 @@ static FALLIBLE plan_role(struct access_planner *planner, struct access_step ste
         const struct access_permission *wanted = &role->permissions[i];
         const struct access_permission *old =
             step.before == NULL ? NULL : access_find_range(step.before, wanted);
-        unsigned had = old == NULL ? 0 : old->rights;
-        if (had != wanted->rights && !is_valid_range(wanted)) {
-            return refuse(planner, ERR_INVALID, role,
-                          "has a permission whose key is empty, or not before its range_end");
+        unsigned old_rights = old == NULL ? 0 : old->rights;
+        if (old_rights != wanted->rights && !is_valid_range(wanted)) {
+            return fail_on_item(planner, ERR_INVALID, role,
+                                "has a permission whose key is empty, or not before its range_end");
         }
-        if ((wanted->rights & ~had) != 0) {
+        if ((wanted->rights & ~old_rights) != 0) {
             step.op = OP_GRANT_PERMISSION;
             step.permission = *wanted;
-            step.permission.rights |= had;
+            step.permission.rights |= old_rights;
             add_step(planner, step);
         }
-        if ((had & ~wanted->rights) != 0) {
+        if ((old_rights & ~wanted->rights) != 0) {
             step.op = OP_NARROW_PERMISSION;
             step.permission = *wanted;
             add_step(planner, step);
@@ -96,7 +104,8 @@ static FALLIBLE plan_role(struct access_planner *planner, struct access_step ste
     return ERR_OK;
 }
 
-/* The role root can be granted without existing. */
+/* Fails unless `role`, which `user` is to have, will exist after the import. The role root can be granted without
+ * existing. */
 static FALLIBLE check_role_exists(const struct access_planner *planner,
                                   const struct access_item *user, struct slice role)
 {
@@ -110,11 +119,12 @@ static FALLIBLE check_role_exists(const struct access_planner *planner,
     buf_append_str(&problem, planner->options->prunes
                                  ? ", which the file does not define"
                                  : ", which is neither in the file nor in the cluster");
-    enum err err = refuse(planner, ERR_INVALID, user, buf_cstr(&problem));
+    enum err err = fail_on_item(planner, ERR_INVALID, user, buf_cstr(&problem));
     buf_fini(&problem);
     return err;
 }
 
+/* Adds the steps that create a user, set the password, and grant and revoke roles. */
 static FALLIBLE plan_user(struct access_planner *planner, struct access_step step)
 {
     const struct access_item *user = step.item;
@@ -144,9 +154,10 @@ static FALLIBLE plan_user(struct access_planner *planner, struct access_step ste
         }
         if (is_root(step.role) &&
             access_must_stay_admin(planner->cluster, planner->options, user->name)) {
-            return refuse(planner, ERR_PERM, user,
-                          "would lose the role root, which could lock you out; keep that role in "
-                          "the file, or revoke it as another user");
+            return fail_on_item(
+                planner, ERR_PERM, user,
+                "would lose the role root, which could lock you out; keep that role in "
+                "the file, or revoke it as another user");
         }
         add_step(planner, step);
     }
@@ -160,7 +171,7 @@ static bool rules_are_equal(const struct rule *a, const struct rule *b)
 }
 
 /* Returns true if a client under this limit could not run the import that corrects it. */
-static bool allows_too_little(const struct rule *rule)
+static bool is_too_strict_for_import(const struct rule *rule)
 {
     static const uint64_t needed[RULE_BOUND_COUNT] = {[RULE_REQUESTS] = 1,
                                                       [RULE_WRITE_BYTES] = 1024,
@@ -180,17 +191,19 @@ static FALLIBLE plan_rule(struct access_planner *planner, struct access_step ste
     if (step.before != NULL && rules_are_equal(rule, &step.before->rule)) {
         return ERR_OK;
     }
-    /* A client cannot know the address under which a member sees it. Without a login, the default applies to it. */
-    bool may_hit_admin =
+    /* Check whether the rule could apply to root or the caller. Any address rule may, because a client cannot know
+     * the address under which a member sees it. The default rule does if the caller has not logged in. */
+    bool may_apply_to_admin =
         rule->scope == RULE_ADDRESS ||
         (rule->scope == RULE_DEFAULT && planner->options->caller.len == 0 &&
          !planner->options->is_caller_unknown) ||
         (rule->scope == RULE_USER &&
          access_must_stay_admin(planner->cluster, planner->options, rule->subject));
-    if (may_hit_admin && allows_too_little(rule)) {
-        return refuse(planner, ERR_PERM, step.item,
-                      "has a bound of 0, or below 1,024 bytes per second, which could lock you "
-                      "out; use `etcdctl limit set` if you mean that");
+    if (may_apply_to_admin && is_too_strict_for_import(rule)) {
+        return fail_on_item(
+            planner, ERR_PERM, step.item,
+            "has a bound of 0, or below 1,024 bytes per second, which could lock you "
+            "out; use `etcdctl limit set` if you mean that");
     }
     step.op = OP_SET_RULE;
     add_step(planner, step);
@@ -199,6 +212,7 @@ static FALLIBLE plan_rule(struct access_planner *planner, struct access_step ste
 
 /* ---- the plan -------------------------------------------------------------------------------- */
 
+/* Adds a step that deletes an item of the cluster, unless the item is root or the file has it. */
 static FALLIBLE plan_deletion(struct access_planner *planner, const struct access_item *item)
 {
     static const enum access_op ops[] = {[ACCESS_ROLE] = OP_DELETE_ROLE,
@@ -209,9 +223,10 @@ static FALLIBLE plan_deletion(struct access_planner *planner, const struct acces
     }
     if (item->kind == ACCESS_USER &&
         access_must_stay_admin(planner->cluster, planner->options, item->name)) {
-        return refuse(planner, ERR_PERM, item,
-                      "would be deleted, which could lock you out; add it to the file, or delete "
-                      "it as another user");
+        return fail_on_item(
+            planner, ERR_PERM, item,
+            "would be deleted, which could lock you out; add it to the file, or delete "
+            "it as another user");
     }
     add_step(planner, (struct access_step){.op = ops[item->kind], .item = item, .before = item});
     return ERR_OK;

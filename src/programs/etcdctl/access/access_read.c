@@ -1,5 +1,12 @@
 /* Parses the file of `import --access`. Unknown fields are rejected, because a misspelled one would revoke permissions
- * or lift a limit. No message quotes a value, which could be a password. */
+ * or lift a limit. No message quotes a value, which could be a password.
+ *
+ * The file is a list of four kinds of entries. Limits and quotas are both called rules; their maxima are bounds.
+ *
+ *   - {role: web, permissions: [{access: read, prefix: a/}]}
+ *   - {user: alice, roles: [web]}
+ *   - {limit: user alice, requests_per_second: 100}
+ *   - {quota: a/, max_bytes: 1MB} */
 #include "programs/etcdctl/access/access.h"
 
 #include "base/digest.h"
@@ -35,8 +42,8 @@ __attribute__((format(printf, 3, 4))) static FALLIBLE reject(const struct parser
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
-/* `known` lists the names, separated by ", ". */
-static bool is_among(struct slice name, const char *known)
+/* Returns true if `name` is in `known`, a list of names separated by ", ". */
+static bool is_known_field(struct slice name, const char *known)
 {
     struct slice each;
     for (struct slice rest = slice_str(known); rest.len > 0;) {
@@ -48,12 +55,13 @@ static bool is_among(struct slice name, const char *known)
     return false;
 }
 
+/* Rejects a mapping with a duplicate field, or with one that is not in `known`. */
 static FALLIBLE check_fields(const struct parser *parser, const struct yaml_node *map,
                              const char *known)
 {
     for (size_t i = 0; i < map->count; i++) {
         const struct yaml_node *name = map->pairs[i].key;
-        if (!is_among(name->text, known)) {
+        if (!is_known_field(name->text, known)) {
             struct buf shown = {0};
             readable_line(name->text, FIELD_COLUMNS, &shown);
             enum err err = reject(parser, name->line, "unknown field \"%s\"; this entry takes %s",
@@ -99,15 +107,15 @@ static FALLIBLE read_bytes(const struct parser *parser, const struct yaml_node *
     return ERR_OK;
 }
 
-static FALLIBLE read_name(const struct parser *parser, const struct yaml_node *node,
-                          const char *field, struct slice *out)
+static FALLIBLE read_nonempty(const struct parser *parser, const struct yaml_node *node,
+                              const char *field, struct slice *out)
 {
     TRY(read_bytes(parser, node, field, out));
     return out->len > 0 ? ERR_OK : reject(parser, node->line, "\"%s\" is empty", field);
 }
 
-static FALLIBLE read_switch(const struct parser *parser, const struct yaml_node *map,
-                            const char *field, bool *out)
+static FALLIBLE read_optional_bool(const struct parser *parser, const struct yaml_node *map,
+                                   const char *field, bool *out)
 {
     const struct yaml_node *node = yaml_find(map, field);
     if (node != NULL && node->kind != YAML_KIND_BOOL) {
@@ -117,7 +125,7 @@ static FALLIBLE read_switch(const struct parser *parser, const struct yaml_node 
     return ERR_OK;
 }
 
-/* An absent list is empty, and so is one whose items have all been removed. */
+/* Returns the list in `field`. An absent or null field counts as an empty list. */
 static FALLIBLE read_list(const struct parser *parser, const struct yaml_node *map,
                           const char *field, const struct yaml_node **out)
 {
@@ -131,16 +139,17 @@ static FALLIBLE read_list(const struct parser *parser, const struct yaml_node *m
 
 /* ---- roles and users ------------------------------------------------------------------------- */
 
+/* Converts a permission's key, prefix, from_key or all_keys field to the key and range end of etcd's API. */
 static FALLIBLE read_range(const struct parser *parser, const struct yaml_node *map,
                            struct access_permission *out)
 {
-    const struct slice zero = slice_of("", 1);
+    const struct slice nul_key = slice_of("", 1);
     const struct yaml_node *prefix = yaml_find(map, "prefix");
     const struct yaml_node *from = yaml_find(map, "from_key");
     const struct yaml_node *key = yaml_find(map, "key");
     const struct yaml_node *end = yaml_find(map, "range_end");
     bool is_all = false;
-    TRY(read_switch(parser, map, "all_keys", &is_all));
+    TRY(read_optional_bool(parser, map, "all_keys", &is_all));
     if ((prefix != NULL) + (from != NULL) + (key != NULL) + is_all != 1 ||
         (end != NULL && key == NULL)) {
         return reject(parser, map->line,
@@ -149,9 +158,10 @@ static FALLIBLE read_range(const struct parser *parser, const struct yaml_node *
     }
     if (key != NULL) {
         TRY(read_bytes(parser, key, "key", &out->key));
-        return end == NULL ? ERR_OK : read_name(parser, end, "range_end", &out->end);
+        return end == NULL ? ERR_OK : read_nonempty(parser, end, "range_end", &out->end);
     }
-    out->key = out->end = zero;
+    /* Start from all keys: a single NUL byte is the lowest key, and as a range end it means no upper bound. */
+    out->key = out->end = nul_key;
     if (prefix == NULL) {
         return from == NULL ? ERR_OK : read_bytes(parser, from, "from_key", &out->key);
     }
@@ -187,7 +197,7 @@ static FALLIBLE read_role(const struct parser *parser, const struct yaml_node *m
     const struct yaml_node *list = NULL;
     struct slice name = SLICE_EMPTY;
     TRY(check_fields(parser, map, "role, permissions"));
-    TRY(read_name(parser, yaml_find(map, "role"), "role", &name));
+    TRY(read_nonempty(parser, yaml_find(map, "role"), "role", &name));
     TRY(read_list(parser, map, "permissions", &list));
     if (list->count > 0 && slice_eq_str(name, ACCESS_ROOT)) {
         return reject(parser, list->line,
@@ -208,14 +218,14 @@ static FALLIBLE read_user(const struct parser *parser, const struct yaml_node *m
     const struct yaml_node *list = NULL;
     struct slice name = SLICE_EMPTY;
     TRY(check_fields(parser, map, "user, roles, no_password, password_hash"));
-    TRY(read_name(parser, yaml_find(map, "user"), "user", &name));
+    TRY(read_nonempty(parser, yaml_find(map, "user"), "user", &name));
     TRY(read_list(parser, map, "roles", &list));
     struct access_item *user = access_add(parser->access, ACCESS_USER, name);
     user->roles = arena_zalloc(&parser->access->arena, (list->count + 1) * sizeof(*user->roles));
     for (size_t i = 0; i < list->count; i++) {
-        TRY(read_name(parser, list->items[i], "roles", &user->roles[user->role_count++]));
+        TRY(read_nonempty(parser, list->items[i], "roles", &user->roles[user->role_count++]));
     }
-    TRY(read_switch(parser, map, "no_password", &user->has_no_password));
+    TRY(read_optional_bool(parser, map, "no_password", &user->has_no_password));
     if (hash == NULL) {
         return ERR_OK;
     }
@@ -233,13 +243,14 @@ static FALLIBLE read_user(const struct parser *parser, const struct yaml_node *m
 /* ---- limits and quotas ----------------------------------------------------------------------- */
 
 /* Reads the client that a limit applies to, in the syntax of `etcdctl limit set`. */
-static FALLIBLE read_client(const struct parser *parser, const struct yaml_node *node,
-                            struct rule *rule)
+static FALLIBLE read_limit_subject(const struct parser *parser, const struct yaml_node *node,
+                                   struct rule *rule)
 {
     struct slice text = SLICE_EMPTY;
     struct slice scope;
-    TRY(read_name(parser, node, "limit", &text));
+    TRY(read_nonempty(parser, node, "limit", &text));
     rule->subject = slice_split(text, ' ', &scope);
+    /* Look up the first word among the scopes of limits, which precede RULE_QUOTA in the enum. */
     while (rule->scope < RULE_QUOTA && !slice_eq_str(scope, rule_scope_name(rule->scope))) {
         rule->scope++;
     }
@@ -288,7 +299,7 @@ static FALLIBLE read_rule(const struct parser *parser, const struct yaml_node *m
         TRY(check_fields(parser, map,
                          "limit, requests_per_second, write_bytes_per_second, "
                          "read_bytes_per_second, watchers, connections, report_only"));
-        TRY(read_client(parser, yaml_find(map, "limit"), &rule));
+        TRY(read_limit_subject(parser, yaml_find(map, "limit"), &rule));
     }
     for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
         const struct yaml_node *node = yaml_find(map, rule_bound_field(bound));
@@ -297,7 +308,7 @@ static FALLIBLE read_rule(const struct parser *parser, const struct yaml_node *m
             rule.bounds |= RULE_BIT(bound);
         }
     }
-    TRY(read_switch(parser, map, "report_only", &rule.is_report_only));
+    TRY(read_optional_bool(parser, map, "report_only", &rule.is_report_only));
     if (rule.bounds == 0) {
         return reject(parser, map->line, "the entry sets no bound, such as %s",
                       rule_bound_field(prefix != NULL ? RULE_MAX_BYTES : RULE_REQUESTS));
@@ -310,6 +321,7 @@ static FALLIBLE read_rule(const struct parser *parser, const struct yaml_node *m
     rule_write_key(&rule, &key);
     struct access_item *item = access_add(parser->access, ACCESS_RULE, buf_slice(&key));
     item->rule = rule;
+    /* The subject is the end of the key. Point it at the item's copy of the key. */
     item->rule.subject = slice_skip(item->name, item->name.len - rule.subject.len);
     buf_fini(&key);
     return ERR_OK;

@@ -8,9 +8,10 @@
 
 #include <inttypes.h>
 
-static void write_bytes(const char *before, struct slice bytes, struct buf *out)
+/* Appends `label`, and then `bytes` as a quoted string, or as !!binary if they are not text. */
+static void write_scalar(const char *label, struct slice bytes, struct buf *out)
 {
-    buf_append_str(out, before);
+    buf_append_str(out, label);
     if (readable_is_yaml_text(bytes)) {
         pbjson_append_string(out, bytes);
     } else {
@@ -31,17 +32,17 @@ static void write_permission(const struct access_permission *permission, struct 
     if (range == RANGE_ALL_KEYS) {
         buf_append_str(out, "all_keys: true");
     } else {
-        write_bytes(fields[range], permission->key, out);
+        write_scalar(fields[range], permission->key, out);
     }
     if (range == RANGE_SPAN) {
-        write_bytes(", range_end: ", permission->end, out);
+        write_scalar(", range_end: ", permission->end, out);
     }
     buf_append_byte(out, '}');
 }
 
 static void write_role(const struct access_item *role, struct buf *out)
 {
-    write_bytes("- role: ", role->name, out);
+    write_scalar("- role: ", role->name, out);
     buf_append_str(out, role->permission_count > 0 ? "\n  permissions:" : "");
     for (size_t i = 0; i < role->permission_count; i++) {
         write_permission(&role->permissions[i], out);
@@ -50,29 +51,29 @@ static void write_role(const struct access_item *role, struct buf *out)
 
 static void write_user(const struct access_item *user, bool with_secrets, struct buf *out)
 {
-    write_bytes("- user: ", user->name, out);
+    write_scalar("- user: ", user->name, out);
     buf_append_str(out, "\n  roles: [");
     for (size_t i = 0; i < user->role_count; i++) {
-        write_bytes(i == 0 ? "" : ", ", user->roles[i], out);
+        write_scalar(i == 0 ? "" : ", ", user->roles[i], out);
     }
     buf_append_byte(out, ']');
     if (with_secrets && user->has_no_password) {
         buf_append_str(out, "\n  no_password: true");
     } else if (with_secrets && user->password_hash.len > 0) {
-        write_bytes("\n  password_hash: ", user->password_hash, out);
+        write_scalar("\n  password_hash: ", user->password_hash, out);
     }
 }
 
 static void write_rule(const struct rule *rule, struct buf *out)
 {
     if (rule->scope == RULE_QUOTA) {
-        write_bytes("- quota: ", rule->subject, out);
+        write_scalar("- quota: ", rule->subject, out);
     } else {
         struct buf client = {0};
         buf_printf(&client, "%s%s", rule_scope_name(rule->scope),
                    rule->scope == RULE_DEFAULT ? "" : " ");
         buf_append_slice(&client, rule->subject);
-        write_bytes("- limit: ", buf_slice(&client), out);
+        write_scalar("- limit: ", buf_slice(&client), out);
         buf_fini(&client);
     }
     for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {

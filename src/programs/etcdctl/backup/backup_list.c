@@ -1,4 +1,8 @@
-/* `etcdctl backup list` and `backup status` describe the contents of a backup directory. They contact no server. */
+/* `etcdctl backup list` and `backup status` describe the contents of a backup directory. They contact no server.
+ *
+ * A timeline is one history of the cluster; a restore of the cluster starts a new one. A span is a range of
+ * revisions that can all be restored, starting at a snapshot. A gap is the missing revisions after a span. The
+ * backup_folder functions work on the timeline that is currently selected. */
 #include "backup/ends.h"
 #include "backup/folder.h"
 #include "backup/latest.h"
@@ -17,12 +21,12 @@
 #define MS_PER_SEC 1000
 #define HOUR_MS 3600000
 
-/* An opened backup directory, with its status file and its ledger. */
+/* An opened backup directory: its files, and what the backup service has recorded about them. */
 struct backup_dir {
     struct backup_folder folder;
     struct backup_status status;
-    struct ledger ledger;
-    enum err status_err;
+    struct ledger ledger; /* snapshots that are announced for deletion */
+    enum err status_err;  /* of reading the status file, which only `list` can do without */
     struct errbuf status_why;
 };
 
@@ -70,6 +74,8 @@ static void backup_dir_fini(struct backup_dir *backup_dir)
     ledger_fini(&backup_dir->ledger);
 }
 
+/* Returns true and the missing revisions if there is a gap after `span`: before the next span, or at the end of the
+ * timeline if the backup should reach further than its files do. */
 static bool find_gap(struct backup_dir *backup_dir, const struct backup_span *span,
                      int64_t *first_out, int64_t *last_out)
 {
@@ -86,7 +92,7 @@ static bool find_gap(struct backup_dir *backup_dir, const struct backup_span *sp
 
 /* ---- list ------------------------------------------------------------------------------------ */
 
-static void json_point(const char *name, int64_t revision, int64_t ms, struct buf *out)
+static void json_revision_time(const char *name, int64_t revision, int64_t ms, struct buf *out)
 {
     buf_printf(out, "\"%s\":{\"revision\":%" PRId64 ",\"time\":\"", name, revision);
     time_text_print_utc(ms, out);
@@ -101,9 +107,9 @@ static void json_span(struct backup_dir *backup_dir, const struct backup_span *s
     const char *separator = "";
     char id[BACKUP_TIMELINE_LEN + 1];
     buf_printf(out, "{\"timeline\":\"%s\",", backup_timeline_text(backup_dir->folder.timeline, id));
-    json_point("from", span->first->last, span->first->ms, out);
+    json_revision_time("from", span->first->last, span->first->ms, out);
     buf_append_byte(out, ',');
-    json_point("to", span->last, span->last_ms, out);
+    json_revision_time("to", span->last, span->last_ms, out);
     buf_printf(out, ",\"bytes\":%" PRIu64 ",\"snapshots\":[", span->size);
     for (size_t i = 0; i < backup_dir->folder.count; i++) {
         const struct backup_file *file = &backup_dir->folder.files[i];
@@ -120,8 +126,8 @@ static void json_span(struct backup_dir *backup_dir, const struct backup_span *s
     buf_append_byte(out, '}');
 }
 
-static void show_line(struct backup_dir *backup_dir, const struct backup_span *span,
-                      struct buf *out)
+static void show_span_row(struct backup_dir *backup_dir, const struct backup_span *span,
+                          struct buf *out)
 {
     struct buf revisions = {0};
     struct buf size = {0};
@@ -147,7 +153,7 @@ static void show_line(struct backup_dir *backup_dir, const struct backup_span *s
 
 /* Extends the span to the time in the status file. An idle cluster produces no files, but the backup is still
  * current. */
-static void add_quiet_time(const struct backup_dir *backup_dir, struct backup_span *span)
+static void extend_span_while_idle(const struct backup_dir *backup_dir, struct backup_span *span)
 {
     const struct changefile_point *covered = &backup_dir->status.covered;
     if (backup_dir->status.timeline == backup_dir->folder.timeline &&
@@ -161,13 +167,13 @@ static void list_timeline(struct ctl *ctl, struct backup_dir *backup_dir, const 
     struct backup_span span = {.last = -1};
     char id[BACKUP_TIMELINE_LEN + 1];
     while (backup_span_after(&backup_dir->folder, span.last, &span)) {
-        add_quiet_time(backup_dir, &span);
+        extend_span_while_idle(backup_dir, &span);
         if (ctl->printer.format == PRINT_JSON) {
             buf_append_str(&ctl->out, *separator);
             json_span(backup_dir, &span, &ctl->out);
             *separator = ",";
         } else {
-            show_line(backup_dir, &span, &ctl->out);
+            show_span_row(backup_dir, &span, &ctl->out);
         }
     }
     if (span.last < 0) {
@@ -177,7 +183,8 @@ static void list_timeline(struct ctl *ctl, struct backup_dir *backup_dir, const 
     }
 }
 
-static void show_next(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
+/* Names the file that the service would delete next to stay within --max-size, and what that would lose. */
+static void show_next_deletion(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
 {
     static const char *const kinds[] = {[LOSS_REVISIONS] = "single revisions",
                                         [LOSS_HOURLY] = "hourly points",
@@ -197,7 +204,8 @@ static void show_next(const struct backup_dir *backup_dir, bool is_json, struct 
     }
 }
 
-static void show_notices(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
+static void show_announced_deletions(const struct backup_dir *backup_dir, bool is_json,
+                                     struct buf *out)
 {
     size_t count = 0;
     for (size_t i = 0; i < backup_dir->folder.all_count; i++) {
@@ -223,13 +231,13 @@ static void show_space(const struct backup_dir *backup_dir, bool is_json, struct
         backup_space_describe(&backup_dir->status.space, out);
         buf_append_byte(out, '\n');
     }
-    show_next(backup_dir, is_json, out);
+    show_next_deletion(backup_dir, is_json, out);
     if (!is_json && backup_dir->ledger.grace_ms > 0) {
         buf_printf(
             out, "The previous release did not enforce this budget. It applies in %" PRId64 " h.\n",
             backup_dir->ledger.grace_ms / HOUR_MS);
     }
-    show_notices(backup_dir, is_json, out);
+    show_announced_deletions(backup_dir, is_json, out);
 }
 
 int ctl__backup_list_run(const struct command_call *call)
@@ -248,8 +256,8 @@ int ctl__backup_list_run(const struct command_call *call)
         buf_printf(&ctl->out, "%-*s  %-*s  %-25s  SNAPSHOTS      SIZE  TIMELINE\n",
                    TIME_TEXT_COLUMNS, "FROM", TIME_TEXT_COLUMNS, "TO", "REVISIONS");
     }
-    for (bool has = backup_folder_select_first(&backup_dir.folder); has;
-         has = backup_folder_select_next(&backup_dir.folder)) {
+    for (bool has_timeline = backup_folder_select_first(&backup_dir.folder); has_timeline;
+         has_timeline = backup_folder_select_next(&backup_dir.folder)) {
         list_timeline(ctl, &backup_dir, &separator);
     }
     if (is_json) {
@@ -269,7 +277,7 @@ int ctl__backup_list_run(const struct command_call *call)
 
 /* ---- status ---------------------------------------------------------------------------------- */
 
-static void show_point(const char *what, struct changefile_point point, struct buf *out)
+static void show_revision_time(const char *what, struct changefile_point point, struct buf *out)
 {
     buf_append_str(out, what);
     if (point.ms == 0) {
@@ -280,14 +288,15 @@ static void show_point(const char *what, struct changefile_point point, struct b
     buf_printf(out, ", revision %" PRId64 "\n", point.revision);
 }
 
-/* Appends the gaps of all timelines, as lines or as the elements of a JSON array. The newest timeline stays selected. */
+/* Appends the gaps of all timelines, as lines or as the elements of a JSON array. With --delete-sent, files are
+ * missing by design, so it appends nothing. The newest timeline stays selected. */
 static void show_gaps(struct backup_dir *backup_dir, bool is_json, struct buf *out)
 {
     struct backup_folder *folder = &backup_dir->folder;
     char id[BACKUP_TIMELINE_LEN + 1];
     const char *separator = "";
-    for (bool has = !backup_dir->status.deletes_sent && backup_folder_select_first(folder); has;
-         has = backup_folder_select_next(folder)) {
+    for (bool has_timeline = !backup_dir->status.deletes_sent && backup_folder_select_first(folder);
+         has_timeline; has_timeline = backup_folder_select_next(folder)) {
         struct backup_span span = {.last = -1};
         int64_t first = 0;
         int64_t last = 0;
@@ -318,15 +327,16 @@ static void json_status(struct backup_dir *backup_dir, struct buf *out)
     backup_status_write(&backup_dir->status, out);
     if (gaps.len > 0) {
         ASSERT(memcmp(out->data + out->len - 2, "}\n", 2) == 0);
+        /* Remove the closing brace and newline, to add a field to the object. */
         out->len -= 2;
         buf_printf(out, ",\"missing\":[%s]}\n", buf_cstr(&gaps));
     }
     buf_fini(&gaps);
 }
 
-/* Returns the newest point that the backup covers: the one in the status file, unless the newest files have been
- * lost. */
-static struct changefile_point find_covered(struct backup_dir *backup_dir)
+/* Returns the newest revision that the backup covers, with its time. That is the one in the status file, unless the
+ * newest files have been lost: then it is the end of the last span, to which the empty loop advances. */
+static struct changefile_point newest_covered(struct backup_dir *backup_dir)
 {
     const struct backup_status *status = &backup_dir->status;
     struct backup_span span = {.last = -1};
@@ -344,10 +354,10 @@ static void show_status(struct backup_dir *backup_dir, struct buf *out)
 {
     const struct backup_status *status = &backup_dir->status;
     char id[BACKUP_TIMELINE_LEN + 1];
-    show_point("current to: ", find_covered(backup_dir), out);
-    show_point("snapshot:   ", status->snapshot, out);
+    show_revision_time("current to: ", newest_covered(backup_dir), out);
+    show_revision_time("snapshot:   ", status->snapshot, out);
     if (status->has_hook) {
-        show_point("uploaded:   ", status->uploaded, out);
+        show_revision_time("uploaded:   ", status->uploaded, out);
     }
     buf_printf(out, "timeline:   %s\n", backup_timeline_text(status->timeline, id));
     show_gaps(backup_dir, false, out);
@@ -383,6 +393,7 @@ static FALLIBLE check_age(const char *what, int64_t ms, int64_t now_ms, int64_t 
     return ERR_OK;
 }
 
+/* Fails unless the backup is recent, its newest files exist, and its uploads (--exec) are recent too. */
 static FALLIBLE check_status(struct backup_dir *backup_dir, int64_t now_ms, int64_t limit_ms,
                              struct errbuf *why)
 {
@@ -430,7 +441,7 @@ int ctl__backup_status_run(const struct command_call *call)
         if (check_status(&backup_dir, now_ms, limit_ms, &why) != ERR_OK) {
             code = ctl__fail(ctl, CTL_ERROR, "%s", why.text);
         } else if (backup_dir.ledger.count > 0) {
-            /* Without Prometheus, this check is the alert. */
+            /* Announced deletions fail the command, because without Prometheus nothing else alerts to them. */
             code = ctl__fail(
                 ctl, CTL_ERROR,
                 "the backup is current, but %zu of its daily snapshots will be deleted for lack of "

@@ -36,7 +36,7 @@ static void on_interrupt(int, void *arg)
     }
 }
 
-static void serve(struct run *run)
+static void run_service_until_stopped(struct run *run)
 {
     struct ctl *ctl = run->ctl;
     if (ctl->terminal->on_interrupt != NULL) {
@@ -48,7 +48,8 @@ static void serve(struct run *run)
     }
 }
 
-/* --flush-interval and the retention flags accept 0, so they are not of type PFLAG_INTERVAL. */
+/* Parses the duration flags. --flush-interval and the retention flags accept 0, so they are strings instead of
+ * PFLAG_INTERVAL, and are parsed here. ns[i] is the value of names[i]. */
 static FALLIBLE read_durations(const struct pflag_set *flags, struct backup_service_options *out,
                                struct errbuf *why)
 {
@@ -57,6 +58,7 @@ static FALLIBLE read_durations(const struct pflag_set *flags, struct backup_serv
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const char *text = pflag_str(flags, names[i]);
         if (i > 0 && strcmp(text, "forever") == 0) {
+            /* For --keep (index 1), 0 means forever. For the other two, 0 means no snapshots. */
             ns[i] = i == 1 ? 0 : INT64_MAX;
             continue;
         }
@@ -98,25 +100,26 @@ static void log_retention(struct ctl *ctl, const struct pflag_set *flags,
                           const struct retention *retention)
 {
     static const char *const names[] = {"keep", "keep-hourly", "keep-daily"};
-    bool expires = retention->all_ms != 0;
-    const int64_t ms[] = {expires ? retention->all_ms : FOREVER_MS, retention->hourly_ms,
+    bool is_keep_finite = retention->all_ms != 0;
+    const int64_t ms[] = {is_keep_finite ? retention->all_ms : FOREVER_MS, retention->hourly_ms,
                           retention->daily_ms};
     struct arena *arena = &ctl->arena;
     size_t longest = 0;
     LOG_INFO(&ctl->log, "retention periods", log_str(names[0], period_text(arena, ms[0])),
              log_str(names[1], period_text(arena, ms[1])),
              log_str(names[2], period_text(arena, ms[2])));
+    /* Each period should be at least as long as the longest one before it. */
     for (size_t i = 1; i < ARRAY_LEN(names); i++) {
         struct log_field flag = log_str("flag", arena_printf(arena, "--%s", names[i]));
         if (ms[i] >= ms[longest]) {
             longest = i;
-        } else if (ms[i] == 0 && expires) {
+        } else if (ms[i] == 0 && is_keep_finite) {
             LOG_WARN(
                 &ctl->log,
                 "a retention period of 0 deletes these snapshots when they are older than --keep; "
                 "specify 'forever' to keep them",
                 flag);
-        } else if (ms[i] != 0 && (expires || pflag_changed(flags, names[i]))) {
+        } else if (ms[i] != 0 && (is_keep_finite || pflag_changed(flags, names[i]))) {
             LOG_WARN(&ctl->log,
                      "retention periods are out of order, so this one has no effect; note that m "
                      "is minutes and mo is months",
@@ -131,6 +134,7 @@ static FALLIBLE read_flags(const struct pflag_set *flags, struct backup_service_
     out->path = pflag_str(flags, "to");
     out->hook = pflag_str(flags, "exec");
     out->compresses = pflag_bool(flags, "compress");
+    /* --initial-max-size applies only if --max-size is not set. */
     out->is_max_size_initial =
         !pflag_changed(flags, "max-size") && pflag_i64(flags, "max-size") == 0;
     out->max_size =
@@ -172,6 +176,7 @@ int ctl__backup_run_run(const struct command_call *call)
         return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
     }
     log_retention(ctl, call->flags, &options.retention);
+    /* A colon before the first slash suggests a remote location, such as host:path. */
     if (options.path[strcspn(options.path, ":/")] == ':') {
         LOG_WARN(&ctl->log, "--to is used as a local directory; use --exec to upload the backup",
                  log_str("path", options.path));
@@ -183,7 +188,7 @@ int ctl__backup_run_run(const struct command_call *call)
     run.code =
         ctl__new_client(ctl, ctl->options.endpoints, ctl->options.endpoint_count, &ctl->client);
     if (run.code == CTL_OK) {
-        serve(&run);
+        run_service_until_stopped(&run);
     }
     backup_service_close(&run.service);
     return run.code;

@@ -9,7 +9,10 @@
 /* The revision that selects the newest state, as in struct restore_point_request. */
 #define NEWEST 0
 
-static enum err restore(const void *ctx, struct restore_point *point, struct errbuf *why)
+/* Callback of restore_point_try(): restores the selected snapshot and changes into trials->data_dir, and deletes the
+ * result. */
+static enum err restore_and_discard(const void *ctx, struct restore_point *point,
+                                    struct errbuf *why)
 {
     const struct backup_trials *trials = ctx;
     struct ctl *ctl = trials->ctl;
@@ -59,15 +62,16 @@ static struct restore_point_request request_for(const struct backup_trials *tria
                                           .needs_users = true};
 }
 
-static void report(const struct backup_trials *trials, const char *what, enum err err,
-                   const struct errbuf *why)
+static void report_failure(const struct backup_trials *trials, const char *what, enum err err,
+                           const struct errbuf *why)
 {
     const char *message = arena_printf(&trials->ctl->arena, "%s fails: %s", what, why->text);
     trials->on_failed(trials->ctx, err, message);
 }
 
-/* Returns the last revision that is restored from the first snapshot after `after`, or NEWEST for the last snapshot. */
-static int64_t next_revision(struct backup_folder *folder, int64_t after)
+/* Returns the revision to restore in order to test the first snapshot after revision `after`: the highest one that
+ * its change files reach before the following snapshot. Returns NEWEST if no snapshot follows. */
+static int64_t next_trial_revision(struct backup_folder *folder, int64_t after)
 {
     const struct backup_file *snapshot = NULL;
     for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
@@ -85,51 +89,54 @@ static int64_t next_revision(struct backup_folder *folder, int64_t after)
     return NEWEST;
 }
 
-/* A timeline that was abandoned before its first snapshot, or whose snapshots have expired, has nothing to restore. */
-static bool has_state(struct backup_folder *folder)
+/* Returns true if the selected timeline has a snapshot, or should have one. A timeline that was abandoned before its
+ * first snapshot, or whose snapshots have expired, has nothing to restore. */
+static bool is_restore_expected(struct backup_folder *folder)
 {
     const struct backup_status none = {0};
     return backup_folder_newest_snapshot(folder) != NULL ||
            backup_end_expected(folder, &none).snapshot.revision != 0;
 }
 
-/* Runs the trial for the first snapshot after `after`. Returns false if the files changed during a failed attempt,
- * which must then be repeated. */
-static bool try_next(const struct backup_trials *trials, uint64_t timeline, int64_t after,
-                     bool is_last_try, int64_t *revision_out)
+/* Runs the trial for the first snapshot after revision `after`, and stores the revision that it tried. Returns false
+ * if the attempt failed while the files changed, and must be repeated; otherwise a failure is reported. */
+static bool attempt_next_trial(const struct backup_trials *trials, uint64_t timeline, int64_t after,
+                               bool is_last_try, int64_t *revision_out)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     struct errbuf why = {{0}};
     struct backup_folder folder;
     *revision_out = NEWEST;
     enum err err = backup_folder_open(trials->ctl->env->disk, trials->directory, &folder, &why);
-    if (err == ERR_OK && backup_folder_select(&folder, timeline) && has_state(&folder)) {
-        *revision_out = next_revision(&folder, after);
+    if (err == ERR_OK && backup_folder_select(&folder, timeline) && is_restore_expected(&folder)) {
+        *revision_out = next_trial_revision(&folder, after);
         const struct restore_point_request request =
             request_for(trials, backup_timeline_text(timeline, id), *revision_out);
-        err = restore_point_try(trials->ctl->env, &request, restore, trials, &why);
+        err = restore_point_try(trials->ctl->env, &request, restore_and_discard, trials, &why);
     }
     bool is_final = err == ERR_OK || is_last_try || !backup_folder_is_outdated(&folder);
     backup_folder_fini(&folder);
     if (err != ERR_OK && is_final) {
-        report(trials,
-               *revision_out == NEWEST
-                   ? "the restore of the newest state"
-                   : arena_printf(&trials->ctl->arena, "the restore of revision %" PRId64,
-                                  *revision_out),
-               err, &why);
+        report_failure(trials,
+                       *revision_out == NEWEST
+                           ? "the restore of the newest state"
+                           : arena_printf(&trials->ctl->arena, "the restore of revision %" PRId64,
+                                          *revision_out),
+                       err, &why);
     }
     return is_final;
 }
 
-/* Each trial lists the directory again, because a running service merges and expires files meanwhile. */
+/* Runs one trial per snapshot, oldest first. Each trial lists the directory again, because a running service merges
+ * and expires files meanwhile. */
 void backup_trials_run(const struct backup_trials *trials, uint64_t timeline)
 {
     int64_t revision = 0;
     do {
         int64_t after = revision;
         int tries = 1;
-        while (!try_next(trials, timeline, after, tries == BACKUP_READ_TRIES, &revision)) {
+        while (
+            !attempt_next_trial(trials, timeline, after, tries == BACKUP_READ_TRIES, &revision)) {
             tries++;
         }
     } while (revision != NEWEST);
@@ -141,6 +148,6 @@ void backup_trials_check_default(const struct backup_trials *trials)
     const struct restore_point_request request = request_for(trials, "", NEWEST);
     enum err err = restore_point_check(trials->ctl->env, &request, &why);
     if (err != ERR_OK) {
-        report(trials, "a restore without --timeline", err, &why);
+        report_failure(trials, "a restore without --timeline", err, &why);
     }
 }

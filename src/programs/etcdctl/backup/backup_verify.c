@@ -11,7 +11,11 @@
  *   5. Releases without timelines could splice two histories, so their files get further checks (backup_splice.h).
  *
  * A running service merges and expires files meanwhile. If one vanishes, the timeline is checked again with a new
- * listing, and step 1 skips the files that have passed it. */
+ * listing, and step 1 skips the files that have passed it.
+ *
+ * A timeline is one history of the cluster. A span is a range of its revisions that can all be restored: a snapshot
+ * and the change files that continue it. check_timeline() runs the trial restores, and then steps 1 to 5 in
+ * run_steps(), once per attempt. */
 #include "programs/common/ctl.h"
 
 #include "backup/latest.h"
@@ -37,8 +41,9 @@
 
 #define LIST_TRIES 5
 
-/* The history checksum that one file has at the first change of a revision. */
-struct link {
+/* The history checksum that a change file has at the first change of a revision. Files that overlap, which means
+ * that they hold some of the same revisions, must agree on it. */
+struct overlap_checksum {
     int64_t revision;
     uint64_t checksum;
     const struct backup_file *file;
@@ -63,30 +68,30 @@ struct verification {
     struct progress progress;
     uint64_t done; /* bytes of files that have been read */
     uint64_t total;
-    unsigned findings;
-    struct buf report; /* The findings of an attempt are printed only if it is the last one. */
-    /* `unproven` and `pending` are messages that are printed with the report, or NULL. */
-    const char *unproven;
-    const char *pending;
-    struct buf passed;    /* the names of the timeline's files that have passed step 1 */
-    size_t passed_before; /* how many of them passed in trial restores or earlier attempts */
-    bool has_vanished;    /* A listed file was gone in this attempt. */
+    unsigned problem_count;
+    struct buf report; /* this attempt's problems; printed only if it is the last attempt */
+    /* Messages that are printed with the report, or NULL. */
+    const char *unproven_warning;
+    const char *pending_gap_note;
+    struct buf passed;      /* the names of the timeline's files that have passed step 1 */
+    size_t passed_before;   /* how many of them passed in trial restores or earlier attempts */
+    bool has_file_vanished; /* A listed file was gone in this attempt. */
     size_t file_count;
-    int64_t confirmed; /* revision of the last matching hash in the span */
-    bool is_live_compared;
+    int64_t confirmed_revision; /* revision of the last matching hash in the span */
+    bool is_cluster_hash_compared;
     struct changefile_hash *hashes; /* of the selected timeline, by revision */
     size_t hash_count;
     size_t hash_cap;
-    size_t hash_checked;
-    struct changefile_hash live; /* from --cluster; revision 0: none */
-    struct buf links;            /* of struct link, from the files that overlap others */
-    struct extent extent;        /* of the file that is being read */
+    size_t hashes_compared;
+    struct changefile_hash cluster_hash; /* from --cluster; revision 0: none */
+    struct buf overlap_checksums;        /* of struct overlap_checksum */
+    struct extent extent;                /* of the file that is being read */
     struct backup_trials trials;
     struct buf failures; /* of struct failure, from the trial restores of the timeline */
     const char *scratch;
     const char *database; /* path of the temporary copy of step 3 */
     /* The first snapshot of the span that the copy holds, or NULL. */
-    const struct backup_file *copied;
+    const struct backup_file *copy_snapshot;
 };
 
 __attribute__((format(printf, 2, 3))) static void report_problem(struct verification *v,
@@ -103,7 +108,7 @@ __attribute__((format(printf, 2, 3))) static void report_problem(struct verifica
         buf_printf(&v->report, "timeline %s: ", backup_timeline_text(v->folder.timeline, id));
     }
     buf_printf(&v->report, "%s\n", text);
-    v->findings++;
+    v->problem_count++;
 }
 
 /* Also runs the event loop once, so that an interrupt is handled (see scratch_make()). */
@@ -120,6 +125,7 @@ static void add_hash(struct verification *v, const struct changefile_hash *hash)
     *ARRAY_PUSH(v->hashes, v->hash_count, v->hash_cap) = *hash;
 }
 
+/* Widens v->extent by a file's BEGIN and END records, and collects the cluster's hashes for step 3. */
 static void note_record(struct verification *v, const struct changefile_record *record)
 {
     if (record->kind == CHANGEFILE_BEGIN && record->point.revision < v->extent.after) {
@@ -131,13 +137,14 @@ static void note_record(struct verification *v, const struct changefile_record *
     }
 }
 
-static bool is_named_right(const struct verification *v, const struct backup_file *file)
+static bool name_matches_contents(const struct verification *v, const struct backup_file *file)
 {
     return v->extent.after == file->after && v->extent.last == file->last;
 }
 
-static FALLIBLE read_changes(struct verification *v, const struct backup_file *file,
-                             const char *path, bool overlaps, struct errbuf *why)
+/* Step 1 for a change file: reads all records, and collects the checksums if it overlaps another file. */
+static FALLIBLE check_change_file(struct verification *v, const struct backup_file *file,
+                                  const char *path, bool overlaps, struct errbuf *why)
 {
     struct changefile_reader *reader = NULL;
     struct changefile_record record;
@@ -147,13 +154,13 @@ static FALLIBLE read_changes(struct verification *v, const struct backup_file *f
     while ((err = changefile_reader_next(reader, &record, why)) == ERR_OK) {
         note_record(v, &record);
         if (record.kind == CHANGEFILE_CHANGE && overlaps && record.revision.sub == 0) {
-            const struct link link = {
+            const struct overlap_checksum overlap_checksum = {
                 .revision = record.revision.main, .checksum = record.checksum, .file = file};
-            buf_append(&v->links, &link, sizeof(link));
+            buf_append(&v->overlap_checksums, &overlap_checksum, sizeof(overlap_checksum));
         }
     }
     changefile_reader_free(&reader);
-    if (err == ERR_EOF && !is_named_right(v, file)) {
+    if (err == ERR_EOF && !name_matches_contents(v, file)) {
         return errf(why, ERR_CORRUPT,
                     "%s: the file name does not match its contents, which are revisions %" PRId64
                     " to %" PRId64,
@@ -174,33 +181,36 @@ static bool overlaps(const struct backup_folder *folder, size_t at, int64_t reac
            (next < folder->count && folder->files[next].after < folder->files[at].last);
 }
 
-static int compare_links(const void *left, const void *right)
+static int compare_overlap_checksums(const void *left, const void *right)
 {
-    const struct link *a = left;
-    const struct link *b = right;
+    const struct overlap_checksum *a = left;
+    const struct overlap_checksum *b = right;
     if (a->revision != b->revision) {
         return a->revision < b->revision ? -1 : 1;
     }
     return THREE_WAY(a->checksum, b->checksum);
 }
 
-/* A restore reads only one of two overlapping files, and would not notice that they disagree. */
-static void check_links(struct verification *v)
+/* Reports two files that have conflicting checksums for one revision. A restore reads only one of them, and would
+ * not notice. */
+static void check_overlapping_files_agree(struct verification *v)
 {
-    struct link *links = (struct link *)(void *)v->links.data;
-    size_t count = v->links.len / sizeof(*links);
+    struct overlap_checksum *overlap_checksums =
+        (struct overlap_checksum *)(void *)v->overlap_checksums.data;
+    size_t count = v->overlap_checksums.len / sizeof(*overlap_checksums);
     if (count > 0) {
-        qsort(links, count, sizeof(*links), compare_links);
+        qsort(overlap_checksums, count, sizeof(*overlap_checksums), compare_overlap_checksums);
     }
     for (size_t i = 1; i < count; i++) {
-        if (links[i - 1].revision == links[i].revision &&
-            changefile_checksums_conflict(links[i - 1].checksum, links[i].checksum)) {
-            report_problem(v, "%s and %s hold different histories", links[i - 1].file->name,
-                           links[i].file->name);
+        if (overlap_checksums[i - 1].revision == overlap_checksums[i].revision &&
+            changefile_checksums_conflict(overlap_checksums[i - 1].checksum,
+                                          overlap_checksums[i].checksum)) {
+            report_problem(v, "%s and %s hold different histories",
+                           overlap_checksums[i - 1].file->name, overlap_checksums[i].file->name);
             break;
         }
     }
-    buf_fini(&v->links);
+    buf_fini(&v->overlap_checksums);
 }
 
 static bool has_passed(const struct verification *v, const struct backup_file *file)
@@ -220,50 +230,50 @@ static void note_passed(struct verification *v, const struct backup_file *file)
     buf_append(&v->passed, &name, sizeof(name));
 }
 
-static void show_checked(void *ctx, uint64_t done, uint64_t)
+static void on_file_progress(void *ctx, uint64_t done, uint64_t)
 {
     struct verification *v = ctx;
     show_progress(v, MIN(v->done + done, v->total), v->total);
 }
 
-static enum err check_replayed(void *ctx, const struct backup_file *file,
-                               const struct changefile_record *record)
+/* Runs step 1 on the records that a restore reads. A NULL record marks the end of a file. */
+static enum err on_replayed_record(void *ctx, const struct backup_file *file,
+                                   const struct changefile_record *record)
 {
     struct verification *v = ctx;
     if (record != NULL) {
         note_record(v, record);
         return ERR_OK;
     }
-    bool is_right = is_named_right(v, file);
+    bool is_right = name_matches_contents(v, file);
     v->extent = NO_EXTENT;
     return is_right ? ERR_OK : ERR_CORRUPT;
 }
 
-static void show_bytes(void *ctx, uint64_t done, uint64_t total)
+static void on_restore_progress(void *ctx, uint64_t done, uint64_t total)
 {
     struct verification *v = ctx;
     v->progress.unit = NULL;
     show_progress(v, done, total);
 }
 
-/* Restores the span into v->database. With `is_checking`, it fails unless the change files that it reads pass step
- * 1. */
+/* Restores the span into v->database. With `checks_files`, it also runs step 1 on the change files that it reads. */
 static FALLIBLE restore_span(struct verification *v, const struct backup_span *span,
-                             bool is_checking, struct errbuf *why)
+                             bool checks_files, struct errbuf *why)
 {
     struct backup_chain chain;
     struct backup_findings findings = {0};
     const struct snapshot_copy copy = {.disk = v->folder.disk,
                                        .source = backup_folder_path(&v->folder, span->first),
                                        .target = v->database,
-                                       .progress = show_bytes,
+                                       .progress = on_restore_progress,
                                        .ctx = v};
     const struct backup_replay replay = {.folder = &v->folder,
                                          .chain = &chain,
                                          .revision = span->last,
                                          .database = v->database,
-                                         .progress = show_bytes,
-                                         .record = is_checking ? check_replayed : NULL,
+                                         .progress = on_restore_progress,
+                                         .record = checks_files ? on_replayed_record : NULL,
                                          .ctx = v};
     TRY(snapshot_file_copy(&copy, why));
     backup_chain_from(&v->folder, span->first->last, span->last, &chain);
@@ -284,15 +294,17 @@ static bool is_needed_by(const struct backup_span *span, const struct backup_fil
 }
 
 /* Runs step 1 on the files that the span needs or, if `is_needed` is false, on all others. */
-static void check_some(struct verification *v, const struct backup_span *span, bool is_needed)
+static void check_file_subset(struct verification *v, const struct backup_span *span,
+                              bool is_needed)
 {
-    const struct bolt_progress progress = {.show = show_checked, .ctx = v};
+    const struct bolt_progress progress = {.show = on_file_progress, .ctx = v};
     int64_t reached = 0;
     for (size_t i = 0; i < v->folder.count; i++) {
         const struct backup_file *file = &v->folder.files[i];
         const char *path = backup_folder_path(&v->folder, file);
         struct errbuf why = {{0}};
         bool is_overlapping = !file->is_snapshot && overlaps(&v->folder, i, reached);
+        /* Track the highest revision of the change files so far. */
         reached = !file->is_snapshot && file->last > reached ? file->last : reached;
         if (is_needed_by(span, file, is_overlapping) != is_needed ||
             (!is_overlapping && has_passed(v, file))) {
@@ -300,11 +312,11 @@ static void check_some(struct verification *v, const struct backup_span *span, b
         }
         enum err err = file->is_snapshot
                            ? backup_snapshot_check(v->folder.disk, path, &progress, &why)
-                           : read_changes(v, file, path, is_overlapping, &why);
+                           : check_change_file(v, file, path, is_overlapping, &why);
         if (err == ERR_OK) {
             note_passed(v, file);
         } else {
-            v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
+            v->has_file_vanished = v->has_file_vanished || err == ERR_NOT_FOUND;
             report_problem(v, "%s", why.text);
         }
         v->done = MIN(v->done + file->size, v->total);
@@ -312,33 +324,34 @@ static void check_some(struct verification *v, const struct backup_span *span, b
     }
 }
 
-/* Step 1. Restoring the first span also checks its files, which saves a pass. The other files are checked first,
- * because only a restore can continue after a concurrent merge. If the restore fails, step 1 reports a corrupt file,
- * and step 3 any other cause. */
+/* Step 1. The first span with changes is restored here, which checks its files on the way and leaves the copy for
+ * step 3. All other files are checked before that, because a concurrent merge may delete them, which only a restore
+ * can recover from. If the restore fails, its files are checked one by one to name a corrupt one; step 3 reports any
+ * other cause. */
 static void check_files(struct verification *v)
 {
     struct backup_span span = {.last = -1};
     struct backup_span next;
-    unsigned before = v->findings;
+    unsigned problems_before = v->problem_count;
     while (span.changes == 0 && backup_span_after(&v->folder, span.last, &next)) {
         span = next;
     }
     v->passed_before = v->passed.len / sizeof(const char *);
-    v->copied = NULL;
-    check_some(v, &span, false);
-    check_links(v);
+    v->copy_snapshot = NULL;
+    check_file_subset(v, &span, false);
+    check_overlapping_files_agree(v);
     progress_end(&v->progress);
-    if (v->findings == before && span.first != NULL &&
+    if (v->problem_count == problems_before && span.first != NULL &&
         restore_span(v, &span, true, NULL) == ERR_OK) {
-        v->copied = span.first;
+        v->copy_snapshot = span.first;
     } else {
-        check_some(v, &span, true);
+        check_file_subset(v, &span, true);
     }
 }
 
 /* ---- 2. and 3.: spans ------------------------------------------------------------------------------- */
 
-static int compare(const void *left, const void *right)
+static int compare_hash_revisions(const void *left, const void *right)
 {
     const struct changefile_hash *a = left;
     const struct changefile_hash *b = right;
@@ -348,6 +361,7 @@ static int compare(const void *left, const void *right)
     return THREE_WAY(a->compact_revision, b->compact_revision);
 }
 
+/* Step 3 for one hash: computes the HashKV of the copy at want->revision, and reports a mismatch. */
 static FALLIBLE check_hash(struct verification *v, const struct changefile_hash *want,
                            struct errbuf *why)
 {
@@ -358,7 +372,7 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
     TRY(backup_snapshot_read_info(copy.disk, copy.database, &info, why));
     if (info.compact_revision > 0 && info.compact_revision > want->compact_revision) {
         /* The snapshot was compacted further, so it cannot give that hash any more. */
-        if (want->revision == v->live.revision && want->hash == v->live.hash) {
+        if (want->revision == v->cluster_hash.revision && want->hash == v->cluster_hash.hash) {
             report_problem(
                 v,
                 "cannot compare with the cluster: the backup is compacted at revision %" PRId64
@@ -368,10 +382,11 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
         return ERR_OK;
     }
     TRY(backup_rows_hash(&copy, want->revision, want->compact_revision, &got, why));
-    v->hash_checked++;
-    v->is_live_compared = v->is_live_compared || compare(want, &v->live) == 0;
+    v->hashes_compared++;
+    v->is_cluster_hash_compared =
+        v->is_cluster_hash_compared || compare_hash_revisions(want, &v->cluster_hash) == 0;
     if (backup_hash_matches(&got, want->hash)) {
-        v->confirmed = want->revision;
+        v->confirmed_revision = want->revision;
     } else {
         report_problem(v,
                        "revision %" PRId64
@@ -382,7 +397,7 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
 }
 
 /* Checks that a server could start with the copy. */
-static FALLIBLE check_start(struct verification *v, struct errbuf *why)
+static FALLIBLE check_server_can_open(struct verification *v, struct errbuf *why)
 {
     struct backend_options options = {.env = v->ctl->env, .path = v->database, .no_sync = true};
     struct backend *backend = NULL;
@@ -433,37 +448,39 @@ static FALLIBLE check_newest_snapshot(struct verification *v, const struct backu
     return err;
 }
 
+/* Step 5. Also prepares a warning about the revisions that neither those checks nor a matching hash prove. */
 static FALLIBLE check_splices(struct verification *v, const struct backup_span *span,
                               struct errbuf *why)
 {
     int64_t proven = 0;
     TRY(backup_check_splices(&v->folder, span, env_random_u64(v->ctl->env), &proven, why));
-    proven = MAX(v->confirmed, proven);
+    proven = MAX(v->confirmed_revision, proven);
     if (proven < span->last) {
-        v->unproven = arena_printf(
+        v->unproven_warning = arena_printf(
             &v->ctl->arena,
             "%s%scannot prove that revisions %" PRId64 " to %" PRId64
             " of timeline 0 are states that the cluster had. A release without timelines "
             "recorded them, and would not have noticed a restore of the cluster.",
-            v->unproven == NULL ? "" : v->unproven, v->unproven == NULL ? "" : " Also ", proven + 1,
-            span->last);
+            v->unproven_warning == NULL ? "" : v->unproven_warning,
+            v->unproven_warning == NULL ? "" : " Also ", proven + 1, span->last);
     }
     return ERR_OK;
 }
 
+/* Runs steps 3 to 5 on one span. */
 static FALLIBLE check_span(struct verification *v, const struct backup_span *span,
                            struct errbuf *why)
 {
     int64_t first = span->first->last;
-    v->confirmed = first;
-    bool is_copied = v->copied == span->first;
-    v->copied = NULL;
+    v->confirmed_revision = first;
+    bool is_copied = v->copy_snapshot == span->first;
+    v->copy_snapshot = NULL;
     TRY(is_copied ? ERR_OK : restore_span(v, span, false, why));
     for (size_t i = 0; i < v->hash_count; i++) {
         const struct changefile_hash *hash = &v->hashes[i];
         /* Files may overlap. */
-        bool is_repeated =
-            i > 0 && compare(&v->hashes[i - 1], hash) == 0 && v->hashes[i - 1].hash == hash->hash;
+        bool is_repeated = i > 0 && compare_hash_revisions(&v->hashes[i - 1], hash) == 0 &&
+                           v->hashes[i - 1].hash == hash->hash;
         if (hash->revision < first || hash->revision > span->last || is_repeated) {
             continue;
         }
@@ -471,7 +488,7 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
         v->progress.unit = "revisions";
         show_progress(v, (uint64_t)(hash->revision - first), (uint64_t)(span->last - first));
     }
-    TRY(check_start(v, why));
+    TRY(check_server_can_open(v, why));
     TRY(check_newest_snapshot(v, span, why));
     return v->folder.timeline == 0 ? check_splices(v, span, why) : ERR_OK;
 }
@@ -481,6 +498,8 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
 static bool is_gap_pending(struct verification *v, const struct backup_span *span)
 {
     struct backup_span next;
+    /* All of this must hold: the status file is of this timeline, and claims nothing after the span; the next span
+     * is a single snapshot that ends the timeline; and that snapshot notes no gap before it. */
     if (v->status.cluster_id == 0 || v->status.timeline != v->folder.timeline ||
         v->status.covered.revision > span->last ||
         !backup_span_after(&v->folder, span->last, &next) || next.changes > 0 ||
@@ -491,6 +510,7 @@ static bool is_gap_pending(struct verification *v, const struct backup_span *spa
     return backup_snapshot_read_notes(v->folder.disk, path).gap_after == 0;
 }
 
+/* Step 2: reports the missing revisions between spans. */
 static void check_gaps(struct verification *v)
 {
     struct backup_span span = {.last = -1};
@@ -501,7 +521,7 @@ static void check_gaps(struct verification *v)
             continue;
         }
         if (is_gap_pending(v, &span)) {
-            v->pending =
+            v->pending_gap_note =
                 arena_printf(&v->ctl->arena,
                              "revisions %" PRId64 " to %" PRId64
                              " are not recorded yet; the newest snapshot has their result.",
@@ -523,7 +543,7 @@ static void check_spans(struct verification *v)
         /* An older snapshot without changes after it has no history to compare. */
         enum err err = span.changes > 0 || !has_more ? check_span(v, &span, &why) : ERR_OK;
         if (err != ERR_OK) {
-            v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
+            v->has_file_vanished = v->has_file_vanished || err == ERR_NOT_FOUND;
             report_problem(v, "%s", why.text);
         }
     }
@@ -532,7 +552,7 @@ static void check_spans(struct verification *v)
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
 /* Returns true if the cluster is at this revision. An error returns false; the following HashKV request reports it. */
-static bool is_current(struct ctl *ctl, int64_t revision)
+static bool is_cluster_at_revision(struct ctl *ctl, int64_t revision)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = pb_binary(SLICE("\0"));
@@ -557,7 +577,7 @@ static int fetch_cluster_hash(struct verification *v, struct changefile_hash *ou
     }
     /* If the cluster is compacted at its current revision, only a request for revision 0 returns a usable hash. */
     int64_t revision = request.revision;
-    request.revision = is_current(ctl, revision) ? 0 : revision;
+    request.revision = is_cluster_at_revision(ctl, revision) ? 0 : revision;
     bool is_ok = ctl__call(ctl, ctl->client, &rpc);
     const Etcdserverpb__HashKVResponse *reply = rpc.reply;
     if (is_ok && request.revision == 0 &&
@@ -591,14 +611,14 @@ static void on_trial_failed(void *ctx, enum err err, const char *message)
     buf_append(&v->failures, &failure, sizeof(failure));
 }
 
-/* Reports the failed trial restores. With `has_findings`, it omits those that a corrupt file or a gap has caused,
+/* Reports the failed trial restores. With `has_problems`, it omits those that a corrupt file or a gap has caused,
  * because these are already reported. */
-static void report_failures(struct verification *v, bool has_findings)
+static void report_failures(struct verification *v, bool has_problems)
 {
     for (size_t at = 0; at < v->failures.len; at += sizeof(struct failure)) {
         struct failure failure;
         memcpy(&failure, v->failures.data + at, sizeof(failure));
-        if (!has_findings || (failure.err != ERR_CORRUPT && failure.err != ERR_NOT_FOUND)) {
+        if (!has_problems || (failure.err != ERR_CORRUPT && failure.err != ERR_NOT_FOUND)) {
             report_problem(v, "%s", failure.message);
         }
     }
@@ -607,27 +627,29 @@ static void report_failures(struct verification *v, bool has_findings)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static void check_listed(struct verification *v, bool is_newest)
+/* One attempt: runs steps 1 to 5 on the current listing of the selected timeline. */
+static void run_steps(struct verification *v, bool is_newest)
 {
-    unsigned before = v->findings;
+    unsigned problems_before = v->problem_count;
     v->progress.unit = NULL;
-    v->has_vanished = v->is_live_compared = false;
+    v->has_file_vanished = v->is_cluster_hash_compared = false;
     check_files(v);
     progress_end(&v->progress);
     if (v->hash_count > 0) {
-        qsort(v->hashes, v->hash_count, sizeof(v->hashes[0]), compare);
+        qsort(v->hashes, v->hash_count, sizeof(v->hashes[0]), compare_hash_revisions);
     }
     /* A corrupt file has been reported, and would fail every trial restore too. */
-    bool is_intact = v->findings == before;
+    bool is_intact = v->problem_count == problems_before;
     check_gaps(v);
     if (is_intact) {
         check_spans(v);
         progress_end(&v->progress);
     }
-    if (v->findings == before && is_newest && v->live.revision != 0 && !v->is_live_compared) {
+    if (v->problem_count == problems_before && is_newest && v->cluster_hash.revision != 0 &&
+        !v->is_cluster_hash_compared) {
         report_problem(
             v, "cannot compare with the cluster: revision %" PRId64 " is no longer in the backup",
-            v->live.revision);
+            v->cluster_hash.revision);
     }
 }
 
@@ -644,37 +666,38 @@ static bool list_again(struct verification *v)
     return true;
 }
 
+/* Verifies the selected timeline, and prints its problems. Each new attempt discards those of the previous one. */
 static void check_timeline(struct verification *v, bool is_newest)
 {
-    unsigned findings = v->findings;
-    size_t hash_checked = v->hash_checked;
+    unsigned problems_before = v->problem_count;
+    size_t hashes_compared = v->hashes_compared;
     int tries = 0;
     v->hash_count = 0;
     v->progress.unit = NULL;
     disk_remove_tree(v->folder.disk, v->database); /* The trials need its space. */
     backup_trials_run(&v->trials, v->folder.timeline);
-    if (is_newest && v->live.revision != 0) {
-        add_hash(v, &v->live);
+    if (is_newest && v->cluster_hash.revision != 0) {
+        add_hash(v, &v->cluster_hash);
     }
     do {
-        v->findings = findings;
-        v->hash_checked = hash_checked;
+        v->problem_count = problems_before;
+        v->hashes_compared = hashes_compared;
         buf_reset(&v->report);
-        v->unproven = v->pending = NULL;
-        check_listed(v, is_newest);
-    } while (v->has_vanished && ++tries < BACKUP_READ_TRIES && list_again(v));
+        v->unproven_warning = v->pending_gap_note = NULL;
+        run_steps(v, is_newest);
+    } while (v->has_file_vanished && ++tries < BACKUP_READ_TRIES && list_again(v));
     /* Any other problem of the newest timeline would only be reported twice. */
-    if (is_newest && v->findings == findings && v->failures.len == 0) {
+    if (is_newest && v->problem_count == problems_before && v->failures.len == 0) {
         backup_trials_check_default(&v->trials);
     }
-    report_failures(v, v->findings > findings);
+    report_failures(v, v->problem_count > problems_before);
     v->file_count += v->folder.count;
     buf_append_slice(&v->ctl->out, buf_slice(&v->report));
-    if (v->unproven != NULL) {
-        outcome_omit(v->ctl, "%s", v->unproven);
+    if (v->unproven_warning != NULL) {
+        outcome_omit(v->ctl, "%s", v->unproven_warning);
     }
-    if (v->pending != NULL) {
-        outcome_note(v->ctl, "%s", v->pending);
+    if (v->pending_gap_note != NULL) {
+        outcome_note(v->ctl, "%s", v->pending_gap_note);
     }
     ctl__flush(v->ctl);
     buf_fini(&v->report);
@@ -687,7 +710,7 @@ static int verify(struct verification *v, bool with_cluster)
     backup_select_latest(&v->folder, v->status.timeline,
                          env_now_wall(v->ctl->env) / (int64_t)NS_PER_MS);
     uint64_t newest = v->folder.timeline;
-    int code = with_cluster ? fetch_cluster_hash(v, &v->live) : CTL_OK;
+    int code = with_cluster ? fetch_cluster_hash(v, &v->cluster_hash) : CTL_OK;
     if (code != CTL_OK) {
         return code;
     }
@@ -701,7 +724,7 @@ static int verify(struct verification *v, bool with_cluster)
                                .data_dir = arena_printf(&v->ctl->arena, "%s/data", v->scratch),
                                .on_restored = on_trial_restored,
                                .on_failed = on_trial_failed,
-                               .progress = show_checked,
+                               .progress = on_file_progress,
                                .ctx = v};
     backup_folder_select_first(&v->folder);
     do {
@@ -709,7 +732,7 @@ static int verify(struct verification *v, bool with_cluster)
     } while (backup_folder_select_next(&v->folder));
     loop_turn(v->ctl->loop, false); /* An interrupt during the last pass must not end in success. */
     scratch_remove(v->ctl, v->scratch);
-    return v->findings == 0 ? CTL_OK : CTL_ERROR;
+    return v->problem_count == 0 ? CTL_OK : CTL_ERROR;
 }
 
 int ctl__backup_verify_run(const struct command_call *call)
@@ -738,19 +761,19 @@ int ctl__backup_verify_run(const struct command_call *call)
     }
     code = verify(&v, pflag_bool(call->flags, "cluster"));
     outcome_count(ctl, "files", v.file_count);
-    outcome_count(ctl, "hashes", v.hash_checked);
-    outcome_count(ctl, "problems", v.findings);
-    if (v.findings > 0) {
+    outcome_count(ctl, "hashes", v.hashes_compared);
+    outcome_count(ctl, "problems", v.problem_count);
+    if (v.problem_count > 0) {
         outcome_accept_omissions(ctl); /* a problem's exit status takes precedence */
     }
-    if (code == CTL_OK && v.hash_checked == 0) {
+    if (code == CTL_OK && v.hashes_compared == 0) {
         buf_printf(&ctl->out,
                    "%zu files are intact. The backup has no recorded cluster hash to verify them "
                    "against.\n",
                    v.file_count);
     } else if (code == CTL_OK) {
         buf_printf(&ctl->out, "intact files: %zu; hashes equal to the cluster's: %zu\n",
-                   v.file_count, v.hash_checked);
+                   v.file_count, v.hashes_compared);
     }
     backup_folder_fini(&v.folder);
     mem_free(v.hashes);

@@ -1,3 +1,10 @@
+/* Builds the support archive in memory, as a tar file with one directory per member.
+ *
+ *   1. bundle_begin() starts the HTTP requests that run during sampling: metrics, command line, CPU profile.
+ *   2. bundle_finish() waits for them, and starts the late requests: metrics again, stacks, heap profile.
+ *   3. It then adds the diagnosis, each member's status and report, and the HTTP responses, and writes the file.
+ *
+ * Whatever cannot be fetched is listed in missing.txt. */
 #include "programs/etcdctl/diagnose/bundle.h"
 
 #include "base/text/redact.h"
@@ -19,13 +26,14 @@
 
 enum content { CONTENT_TEXT, CONTENT_BINARY, CONTENT_VARS };
 
-static const struct part {
+/* The files that are fetched from each member over HTTP. */
+static const struct http_file {
     const char *file;
     const char *path;
     enum content content;
     bool is_timed; /* The path is followed by a number of seconds. */
     bool is_late;  /* It is requested after the others have completed. */
-} parts[] = {
+} http_files[] = {
     {"metrics-start.txt", "/metrics", CONTENT_TEXT, false, false},
     {"metrics-end.txt", "/metrics", CONTENT_TEXT, false, true},
     {"command-line.txt", "/debug/vars", CONTENT_VARS, false, false},
@@ -34,21 +42,22 @@ static const struct part {
     {"cpu.pprof", "/debug/pprof/profile?seconds=", CONTENT_BINARY, true, false},
 };
 
-struct source {
+/* One member's requests, in the order of http_files. */
+struct member_fetches {
     const char *directory;
     const char *endpoint;
     uint64_t member_id;
-    struct fetch fetches[ARRAY_LEN(parts)];
+    struct fetch fetches[ARRAY_LEN(http_files)];
 };
 
 struct bundle {
     struct ctl *ctl;
     const char *path;
     const struct surveyor *surveyor;
-    struct source *sources[MEMBERS_MAX];
+    struct member_fetches *member_fetches[MEMBERS_MAX];
     size_t count;
     struct buf tar;
-    struct buf missing;
+    struct buf missing; /* the text of missing.txt */
     size_t missing_count;
 };
 
@@ -61,6 +70,8 @@ static void add_file(struct bundle *bundle, const char *directory, const char *n
     char header[TAR_BLOCK] = {0};
     unsigned sum = 0;
     uint64_t seconds = (uint64_t)env_now_wall(bundle->ctl->env) / NS_PER_SEC;
+    /* Offsets: name 0, mode 100, uid 108, gid 116, size 124, mtime 136, checksum 148, type 156, magic 257, version
+     * 263. Numbers are octal. The checksum is computed with its own field set to spaces. */
     int len = snprintf(header, 100, "etcd-bundle/%s%s", directory, name);
     ASSERT(len < 100);
     memcpy(header + 100, "0000600", 8);
@@ -84,8 +95,8 @@ static void add_file(struct bundle *bundle, const char *directory, const char *n
 }
 
 /* Adds the text without the userinfo of URLs, and empties it. */
-static void add_text(struct bundle *bundle, const char *directory, const char *name,
-                     struct buf *text)
+static void add_redacted_and_reset(struct bundle *bundle, const char *directory, const char *name,
+                                   struct buf *text)
 {
     struct buf safe = {0};
     for (struct slice rest = buf_slice(text); rest.len > 0;) {
@@ -104,7 +115,7 @@ static void add_message(struct bundle *bundle, const char *directory, const char
 {
     struct buf text = {0};
     pbjson_encode(message, PBJSON_PROTO, &text);
-    add_text(bundle, directory, name, &text);
+    add_redacted_and_reset(bundle, directory, name, &text);
     buf_fini(&text);
 }
 
@@ -130,7 +141,7 @@ static void add_clients(struct bundle *bundle, const char *directory, const Etcd
         buf_append_byte(&text, '}');
     }
     buf_append_str(&text, "]}");
-    add_text(bundle, directory, "clients.json", &text);
+    add_redacted_and_reset(bundle, directory, "clients.json", &text);
     buf_fini(&text);
 }
 
@@ -148,10 +159,10 @@ static const char *directory_of(struct bundle *bundle, const struct health_membe
 {
     char *name = arena_printf(&bundle->ctl->arena, "%.*s", NAME_LEN_MAX,
                               row->member->name[0] == 0 ? "member" : row->member->name);
-    for (char *at = name; *at != 0; at++) {
-        bool is_letter = (*at | 0x20) >= 'a' && (*at | 0x20) <= 'z';
-        if (!is_letter && !(*at >= '0' && *at <= '9') && *at != '-') {
-            *at = '_';
+    for (char *cursor = name; *cursor != 0; cursor++) {
+        bool is_letter = (*cursor | 0x20) >= 'a' && (*cursor | 0x20) <= 'z';
+        if (!is_letter && !(*cursor >= '0' && *cursor <= '9') && *cursor != '-') {
+            *cursor = '_';
         }
     }
     return arena_printf(&bundle->ctl->arena, "%s-%llx/", name,
@@ -162,8 +173,8 @@ static const char *directory_of(struct bundle *bundle, const struct health_membe
 
 /* Adds the command line and the replication progress from /debug/vars. Other fields are omitted, because a later
  * version might add one with secrets. */
-static void add_vars(struct bundle *bundle, const char *directory, const char *name,
-                     struct slice body)
+static void add_debug_vars(struct bundle *bundle, const char *directory, const char *name,
+                           struct slice body)
 {
     struct json *vars = NULL;
     struct buf text = {0};
@@ -173,7 +184,7 @@ static void add_vars(struct bundle *bundle, const char *directory, const char *n
         return;
     }
     command_line_redact(json_get(vars, "cmdline"), &text);
-    add_text(bundle, directory, name, &text);
+    add_redacted_and_reset(bundle, directory, name, &text);
     const struct json *progress = json_get(json_get(vars, "raft.status"), "progress");
     bool has_progress = progress != NULL && progress->kind == JSON_OBJECT;
     for (const struct json *peer = has_progress ? progress->children.first : NULL; peer != NULL;
@@ -187,27 +198,31 @@ static void add_vars(struct bundle *bundle, const char *directory, const char *n
         }
     }
     if (text.len > 0) {
-        add_text(bundle, directory, "replication.txt", &text);
+        add_redacted_and_reset(bundle, directory, "replication.txt", &text);
     }
     buf_fini(&text);
 }
 
-static void add_source(struct bundle *bundle, struct source *source)
+static void add_fetched_files(struct bundle *bundle, struct member_fetches *member_fetches)
 {
-    for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
-        struct fetch *fetch = &source->fetches[i];
+    for (size_t i = 0; i < ARRAY_LEN(http_files); i++) {
+        struct fetch *fetch = &member_fetches->fetches[i];
         ctl__wait(bundle->ctl, &fetch->is_done);
         if (fetch->why.text[0] != 0) {
-            bool is_off =
-                strstr(parts[i].path, "pprof") != NULL && strstr(fetch->why.text, "404") != NULL;
-            note_missing(bundle, source->directory, parts[i].file,
-                         is_off ? "the member runs without --enable-pprof" : fetch->why.text);
-        } else if (parts[i].content == CONTENT_VARS) {
-            add_vars(bundle, source->directory, parts[i].file, buf_slice(&fetch->body));
-        } else if (parts[i].content == CONTENT_TEXT) {
-            add_text(bundle, source->directory, parts[i].file, &fetch->body);
+            bool is_pprof_disabled = strstr(http_files[i].path, "pprof") != NULL &&
+                                     strstr(fetch->why.text, "404") != NULL;
+            note_missing(bundle, member_fetches->directory, http_files[i].file,
+                         is_pprof_disabled ? "the member runs without --enable-pprof"
+                                           : fetch->why.text);
+        } else if (http_files[i].content == CONTENT_VARS) {
+            add_debug_vars(bundle, member_fetches->directory, http_files[i].file,
+                           buf_slice(&fetch->body));
+        } else if (http_files[i].content == CONTENT_TEXT) {
+            add_redacted_and_reset(bundle, member_fetches->directory, http_files[i].file,
+                                   &fetch->body);
         } else {
-            add_file(bundle, source->directory, parts[i].file, buf_slice(&fetch->body));
+            add_file(bundle, member_fetches->directory, http_files[i].file,
+                     buf_slice(&fetch->body));
         }
         fetch_fini(fetch);
     }
@@ -220,7 +235,7 @@ static void append_urls(const char *label, char *const *urls, size_t count, stru
     }
 }
 
-static void print_recent(Etcdcpb__LogWarning *const *list, size_t count, struct buf *out)
+static void print_log_warnings(Etcdcpb__LogWarning *const *list, size_t count, struct buf *out)
 {
     for (size_t i = 0; i < count; i++) {
         buf_printf(out, "count=%llu age=%llus\t%s\t%s\n", (unsigned long long)list[i]->count,
@@ -229,6 +244,7 @@ static void print_recent(Etcdcpb__LogWarning *const *list, size_t count, struct 
     }
 }
 
+/* Adds the diagnostic data of an etcd.c member's Report: peer connections, recent warnings and settings. */
 static void add_evidence(struct bundle *bundle, const char *directory,
                          const Etcdcpb__Evidence *evidence)
 {
@@ -237,24 +253,25 @@ static void add_evidence(struct bundle *bundle, const char *directory,
         pbjson_encode(evidence->links[i], PBJSON_PROTO, &text);
         buf_append_byte(&text, '\n');
     }
-    add_text(bundle, directory, "peer-links.jsonl", &text);
+    add_redacted_and_reset(bundle, directory, "peer-links.jsonl", &text);
     if (evidence->hides_details) {
         note_missing(bundle, directory, "warnings.txt", "it needs the role root");
         note_missing(bundle, directory, "settings.txt", "it needs the role root");
         buf_fini(&text);
         return;
     }
-    print_recent(evidence->warnings, evidence->n_warnings, &text);
-    print_recent(evidence->failures, evidence->n_failures, &text);
-    add_text(bundle, directory, "warnings.txt", &text);
+    print_log_warnings(evidence->warnings, evidence->n_warnings, &text);
+    print_log_warnings(evidence->failures, evidence->n_failures, &text);
+    add_redacted_and_reset(bundle, directory, "warnings.txt", &text);
     for (size_t i = 0; i < evidence->n_settings; i++) {
         buf_printf(&text, "%s\n", evidence->settings[i]);
     }
-    add_text(bundle, directory, "settings.txt", &text);
+    add_redacted_and_reset(bundle, directory, "settings.txt", &text);
     buf_fini(&text);
 }
 
-/* Adds each member's status and parts of its Report. The whole Report has a hash of --initial-cluster-token. */
+/* Adds members.txt, and each member's status and parts of its Report response. The whole Report is not added,
+ * because it has a hash of --initial-cluster-token. */
 static void add_members(struct bundle *bundle, const struct health *health)
 {
     struct buf text = {0};
@@ -279,7 +296,7 @@ static void add_members(struct bundle *bundle, const struct health *health)
             add_clients(bundle, directory, row->probe->report->usage);
         }
     }
-    add_text(bundle, "", "members.txt", &text);
+    add_redacted_and_reset(bundle, "", "members.txt", &text);
     buf_fini(&text);
 }
 
@@ -296,12 +313,14 @@ static void add_diagnosis(struct bundle *bundle, const struct diagnosis *diagnos
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* Metrics are fetched from the URL at which the diagnosis found them. That may be one of --listen-client-http-urls,
- * which serves the other paths too. */
-static void start_fetch(struct bundle *bundle, struct fetch *fetch, const struct source *source,
-                        const struct sample *sample, const char *path, uint64_t timeout_ns)
+/* Starts the request for `path`, unless it is /metrics and the member's Report already has them. A request for
+ * metrics, or to an endpoint that serves no HTTP, goes to the URL at which the diagnosis found the metrics. That URL
+ * may be one of --listen-client-http-urls, which serves the other paths too. */
+static void start_fetch(struct bundle *bundle, struct fetch *fetch,
+                        const struct member_fetches *member_fetches, const struct sample *sample,
+                        const char *path, uint64_t timeout_ns)
 {
-    const struct member_sample *member = sample_find(sample, source->member_id);
+    const struct member_sample *member = sample_find(sample, member_fetches->member_id);
     const Etcdcpb__Evidence *evidence = member_evidence(member);
     if (strcmp(path, "/metrics") == 0 && evidence != NULL && evidence->metrics.len > 0) {
         buf_append(&fetch->body, evidence->metrics.data, evidence->metrics.len);
@@ -311,7 +330,7 @@ static void start_fetch(struct bundle *bundle, struct fetch *fetch, const struct
     bool uses_url = member != NULL && member->metrics_url != NULL &&
                     (strcmp(path, "/metrics") == 0 || !member->serves_http);
     fetch_start(fetch, bundle->ctl->env, bundle->surveyor,
-                uses_url ? member->metrics_url : source->endpoint, path, timeout_ns);
+                uses_url ? member->metrics_url : member_fetches->endpoint, path, timeout_ns);
 }
 
 static void start_fetches(struct bundle *bundle, const struct sample *sample, bool is_late,
@@ -319,16 +338,17 @@ static void start_fetches(struct bundle *bundle, const struct sample *sample, bo
 {
     struct ctl *ctl = bundle->ctl;
     for (size_t i = 0; i < bundle->count; i++) {
-        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
-            const struct part *part = &parts[k];
-            if (part->is_late != is_late) {
+        for (size_t k = 0; k < ARRAY_LEN(http_files); k++) {
+            const struct http_file *http_file = &http_files[k];
+            if (http_file->is_late != is_late) {
                 continue;
             }
-            const char *path = part->is_timed ? arena_printf(&ctl->arena, "%s%llu", part->path,
-                                                             (unsigned long long)seconds)
-                                              : part->path;
-            start_fetch(bundle, &bundle->sources[i]->fetches[k], bundle->sources[i], sample, path,
-                        ctl->command_timeout_ns + (1 + seconds) * NS_PER_SEC);
+            const char *path = http_file->is_timed
+                                   ? arena_printf(&ctl->arena, "%s%llu", http_file->path,
+                                                  (unsigned long long)seconds)
+                                   : http_file->path;
+            start_fetch(bundle, &bundle->member_fetches[i]->fetches[k], bundle->member_fetches[i],
+                        sample, path, ctl->command_timeout_ns + (1 + seconds) * NS_PER_SEC);
         }
     }
 }
@@ -348,11 +368,12 @@ void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,
                          row->status != NULL ? "too many members" : row->error);
             continue;
         }
-        struct source *source = ARENA_NEW(&bundle->ctl->arena, struct source);
-        source->directory = directory;
-        source->member_id = row->member->id;
-        source->endpoint = arena_printf(&bundle->ctl->arena, "%s", row->probe->endpoint);
-        bundle->sources[bundle->count++] = source;
+        struct member_fetches *member_fetches =
+            ARENA_NEW(&bundle->ctl->arena, struct member_fetches);
+        member_fetches->directory = directory;
+        member_fetches->member_id = row->member->id;
+        member_fetches->endpoint = arena_printf(&bundle->ctl->arena, "%s", row->probe->endpoint);
+        bundle->member_fetches[bundle->count++] = member_fetches;
     }
     start_fetches(bundle, sample, false, MIN(seconds, PROFILE_SECONDS_MAX));
 }
@@ -360,13 +381,13 @@ void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,
 int bundle_finish(struct bundle *bundle, const struct checkup_result *result)
 {
     struct ctl *ctl = bundle->ctl;
-    struct buf packed = {0};
+    struct buf compressed = {0};
     struct errbuf why = {{0}};
-    /* etcd.c cannot list its stacks while it records a CPU profile. */
+    /* Wait for the early requests first: etcd.c cannot list its stacks while it records a CPU profile. */
     for (size_t i = 0; i < bundle->count; i++) {
-        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
-            if (!parts[k].is_late) {
-                ctl__wait(ctl, &bundle->sources[i]->fetches[k].is_done);
+        for (size_t k = 0; k < ARRAY_LEN(http_files); k++) {
+            if (!http_files[k].is_late) {
+                ctl__wait(ctl, &bundle->member_fetches[i]->fetches[k].is_done);
             }
         }
     }
@@ -374,14 +395,15 @@ int bundle_finish(struct bundle *bundle, const struct checkup_result *result)
     add_diagnosis(bundle, &result->diagnosis);
     add_members(bundle, &result->survey->health);
     for (size_t i = 0; i < bundle->count; i++) {
-        add_source(bundle, bundle->sources[i]);
+        add_fetched_files(bundle, bundle->member_fetches[i]);
     }
-    add_text(bundle, "", "missing.txt", &bundle->missing);
+    add_redacted_and_reset(bundle, "", "missing.txt", &bundle->missing);
+    /* Two zero blocks end a tar archive. */
     memset(buf_extend(&bundle->tar, (size_t)2 * TAR_BLOCK), 0, (size_t)2 * TAR_BLOCK);
-    gzip_encode(buf_slice(&bundle->tar), &packed);
+    gzip_encode(buf_slice(&bundle->tar), &compressed);
     enum err err =
-        staged_file_write(ctl->env, bundle->path, buf_slice(&packed), STAGED_EXCLUSIVE, &why);
-    buf_fini(&packed);
+        staged_file_write(ctl->env, bundle->path, buf_slice(&compressed), STAGED_EXCLUSIVE, &why);
+    buf_fini(&compressed);
     if (err != ERR_OK) {
         return ctl__fail(ctl, CTL_IO, "cannot write the bundle: %s", why.text);
     }
@@ -418,8 +440,8 @@ void bundle_free(struct bundle **bundle)
         return;
     }
     for (size_t i = 0; i < old->count; i++) {
-        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
-            fetch_fini(&old->sources[i]->fetches[k]);
+        for (size_t k = 0; k < ARRAY_LEN(http_files); k++) {
+            fetch_fini(&old->member_fetches[i]->fetches[k]);
         }
     }
     buf_fini(&old->tar);

@@ -1,4 +1,13 @@
-/* diagnose: samples a cluster for a few seconds, and prints the findings of programs/diagnosis. */
+/* diagnose: samples a cluster for a few seconds, and prints the findings of programs/diagnosis.
+ *
+ * A checkup is one round of requests to all members. It yields a sample (their status and metrics) and a diagnosis,
+ * which the monitor derives from the samples so far. sample_cluster() runs:
+ *
+ *   1. a few checkups to discover all members;
+ *   2. SAMPLE_INTERVALS more, spread over --duration;
+ *   3. further ones while the diagnosis is provisional, as during an election.
+ *
+ * Only the last diagnosis is printed. */
 #include "backup/folder.h"
 #include "programs/common/outcome.h"
 #include "programs/common/output/findings.h"
@@ -35,10 +44,10 @@ static const char diagnose_long[] =
 #define DURATION_MAX_NS (600 * NS_PER_SEC)
 /* With the default duration, the samples fall on different fractions of a second, which the rule about
  * clocks needs. */
-#define STEPS 6
-#define SEARCHES_MAX 2
+#define SAMPLE_INTERVALS 6
+#define DISCOVERY_ROUNDS_MAX 2
 /* Each checkup waits this long for a member that hangs, unless --command-timeout is given. */
-#define TIMEOUT_NS (2 * NS_PER_SEC)
+#define CHECKUP_TIMEOUT_NS (2 * NS_PER_SEC)
 /* Sampling continues for at most this long, to distinguish a failover from an outage. */
 #define EXTENSION_NS (10 * NS_PER_SEC)
 #define EXTENSION_STEP_NS (500 * NS_PER_MS)
@@ -66,15 +75,16 @@ static void diagnose_on_checkup(void *ctx, const struct checkup_result *result)
     diagnose->is_done = true;
 }
 
-static void check_at(struct diagnose *diagnose, mono_ns at)
+/* Sleeps until `start_time` (0: not at all), runs one checkup, and waits for diagnose->result. */
+static void run_checkup_at(struct diagnose *diagnose, mono_ns start_time)
 {
     const struct checkup_options options = {.timeout_ns = diagnose->timeout_ns,
                                             .wants_usage = true,
                                             .done = diagnose_on_checkup,
                                             .ctx = diagnose};
-    for (mono_ns now = env_now_mono(diagnose->ctl->env); now < at;
+    for (mono_ns now = env_now_mono(diagnose->ctl->env); now < start_time;
          now = env_now_mono(diagnose->ctl->env)) {
-        ctl__sleep(diagnose->ctl, at - now);
+        ctl__sleep(diagnose->ctl, start_time - now);
     }
     checkup_free(&diagnose->checkup);
     diagnose->is_done = false;
@@ -82,7 +92,8 @@ static void check_at(struct diagnose *diagnose, mono_ns at)
     ctl__wait(diagnose->ctl, &diagnose->is_done);
 }
 
-/* Falls back on the member list in a local data directory. The MemberList call needs a login, which needs a quorum. */
+/* If the member list could not be read from the cluster, takes it from a local data directory and repeats the
+ * checkup. The MemberList call needs a login, which needs a quorum. */
 static void use_local_list(struct diagnose *diagnose)
 {
     const struct sample *sample = diagnose->result->sample;
@@ -99,18 +110,18 @@ static void use_local_list(struct diagnose *diagnose)
     list = list != NULL ? list : local_members_find(diagnose->ctl, sample);
     if (list != NULL) {
         monitor_use_local_list(diagnose->monitor, list);
-        check_at(diagnose, 0);
+        run_checkup_at(diagnose, 0);
     }
 }
 
 static void sample_cluster(struct diagnose *diagnose)
 {
     struct env *env = diagnose->ctl->env;
-    check_at(diagnose, 0);
+    run_checkup_at(diagnose, 0);
     use_local_list(diagnose);
     /* Rates count from the first sample that has a member, so all member endpoints are discovered first. */
-    for (size_t i = 0; i < SEARCHES_MAX && diagnose->result->may_see_more; i++) {
-        check_at(diagnose, 0);
+    for (size_t i = 0; i < DISCOVERY_ROUNDS_MAX && diagnose->result->may_see_more; i++) {
+        run_checkup_at(diagnose, 0);
     }
     mono_ns began = env_now_mono(env);
     mono_ns end = began + diagnose->duration_ns;
@@ -119,19 +130,20 @@ static void sample_cluster(struct diagnose *diagnose)
                      diagnose->result->sample, diagnose->duration_ns);
     }
     /* Samples whose time has passed while a member hung are skipped. */
-    for (uint64_t step = 1; step < STEPS; step++) {
-        mono_ns at = began + diagnose->duration_ns * step / STEPS;
-        if (env_now_mono(env) <= at) {
-            check_at(diagnose, at);
+    for (uint64_t step = 1; step < SAMPLE_INTERVALS; step++) {
+        mono_ns start_time = began + diagnose->duration_ns * step / SAMPLE_INTERVALS;
+        if (env_now_mono(env) <= start_time) {
+            run_checkup_at(diagnose, start_time);
         }
     }
-    check_at(diagnose, end);
+    run_checkup_at(diagnose, end);
     while (diagnose->result->diagnosis.is_provisional && env_now_mono(env) < end + EXTENSION_NS) {
-        check_at(diagnose, env_now_mono(env) + EXTENSION_STEP_NS);
+        run_checkup_at(diagnose, env_now_mono(env) + EXTENSION_STEP_NS);
     }
 }
 
-/* Only wrong credentials make the command fail. Any other login failure is a symptom for the diagnosis. */
+/* Creates the monitor and logs in. Only wrong credentials make the command fail; any other login failure is passed
+ * to the monitor as a symptom. */
 static int connect_monitor(struct diagnose *diagnose, const struct pflag *urls)
 {
     struct ctl *ctl = diagnose->ctl;
@@ -174,7 +186,7 @@ static int read_flags(struct diagnose *diagnose, const struct command_call *call
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }
     bool has_timeout = pflag_changed(call->flags, "command-timeout") && ctl->command_timeout_ns > 0;
-    diagnose->timeout_ns = has_timeout ? ctl->command_timeout_ns : TIMEOUT_NS;
+    diagnose->timeout_ns = has_timeout ? ctl->command_timeout_ns : CHECKUP_TIMEOUT_NS;
     if (pflag_changed(call->flags, "data-dir")) {
         struct errbuf why;
         if (local_members_read(ctl, pflag_str(call->flags, "data-dir"), &diagnose->local_list,

@@ -4,8 +4,8 @@
 #include "state/membership/member.h"
 #include "storage/bolt/bolt.h"
 
-/* A running member may reuse a page while it is read. */
-#define ATTEMPTS 3
+/* A read that finds corruption is retried, because a running member may reuse a page while it is read. */
+#define READ_ATTEMPTS 3
 /* No cluster is that large, so a longer list counts as corrupt. */
 #define MEMBERS_MAX 256
 
@@ -19,8 +19,8 @@ static char **copy_urls(struct arena *arena, const struct member_urls *urls, siz
     return copy;
 }
 
-static FALLIBLE add_row(struct arena *arena, struct slice row,
-                        Etcdserverpb__MemberListResponse *list, struct errbuf *why)
+static FALLIBLE add_member_from_row(struct arena *arena, struct slice row,
+                                    Etcdserverpb__MemberListResponse *list, struct errbuf *why)
 {
     struct member stored = {0};
     if (list->n_members == MEMBERS_MAX) {
@@ -38,8 +38,9 @@ static FALLIBLE add_row(struct arena *arena, struct slice row,
     return ERR_OK;
 }
 
-static FALLIBLE read_rows(struct arena *arena, struct bolt_tx *tx,
-                          const Etcdserverpb__MemberListResponse **out, struct errbuf *why)
+static FALLIBLE read_members_bucket(struct arena *arena, struct bolt_tx *tx,
+                                    const Etcdserverpb__MemberListResponse **out,
+                                    struct errbuf *why)
 {
     Etcdserverpb__MemberListResponse *list =
         pb_new(arena, &etcdserverpb__member_list_response__descriptor);
@@ -52,7 +53,7 @@ static FALLIBLE read_rows(struct arena *arena, struct bolt_tx *tx,
         bolt_cursor_init(&cursor, bucket);
         for (enum err err = bolt_cursor_first(&cursor, &item); err == ERR_OK;
              err = bolt_cursor_next(&cursor, &item)) {
-            TRY(add_row(arena, item.value, list, why));
+            TRY(add_member_from_row(arena, item.value, list, why));
         }
     }
     TRY(bolt_tx_failure(tx, why));
@@ -69,12 +70,12 @@ FALLIBLE local_members_read(struct ctl *ctl, const char *data_dir,
     const struct bolt_options options = {.read_only = true, .no_map = true, .no_lock = true};
     const char *path = arena_printf(&ctl->arena, "%s/member/snap/db", data_dir);
     enum err err = ERR_CORRUPT;
-    for (size_t i = 0; i < ATTEMPTS && err == ERR_CORRUPT; i++) {
+    for (size_t i = 0; i < READ_ATTEMPTS && err == ERR_CORRUPT; i++) {
         struct bolt *db = NULL;
         err = bolt_open(ctl->env->disk, path, &options, &db, why);
         if (err == ERR_OK) {
             struct bolt_tx *tx = bolt_read_begin(db);
-            err = read_rows(&ctl->arena, tx, out, why);
+            err = read_members_bucket(&ctl->arena, tx, out, why);
             bolt_read_end(&tx);
             bolt_close(&db);
         }
@@ -82,8 +83,10 @@ FALLIBLE local_members_read(struct ctl *ctl, const char *data_dir,
     return err;
 }
 
-static bool fits_member(const Etcdserverpb__MemberListResponse *list,
-                        const struct member_sample *member)
+/* Returns true if the list includes this member, and the member's metrics neither lack a listed member nor count
+ * more peers than the list has. */
+static bool agrees_with_metrics(const Etcdserverpb__MemberListResponse *list,
+                                const struct member_sample *member)
 {
     bool is_listed = false;
     for (size_t i = 0; i < list->n_members; i++) {
@@ -98,7 +101,7 @@ static bool fits_member(const Etcdserverpb__MemberListResponse *list,
 bool local_members_fit(const Etcdserverpb__MemberListResponse *list, const struct sample *sample)
 {
     for (size_t i = 0; i < sample->count; i++) {
-        if (sample->members[i].metrics != NULL && !fits_member(list, &sample->members[i])) {
+        if (sample->members[i].metrics != NULL && !agrees_with_metrics(list, &sample->members[i])) {
             return false;
         }
     }
@@ -109,19 +112,20 @@ const Etcdserverpb__MemberListResponse *local_members_find(struct ctl *ctl,
                                                            const struct sample *sample)
 {
     static const char variable[] = "ETCD_DATA_DIR=";
-    /* After the variable come the directories of the Debian package and of kubeadm. */
+    /* The candidates: $ETCD_DATA_DIR, which is filled in below, and the directories of Debian and kubeadm. */
     const char *dirs[] = {"", "/var/lib/etcd/default", "/var/lib/etcd"};
-    bool has_witness = false;
+    bool has_any_metrics = false;
     for (const char *const *each = ctl->environment; *each != NULL; each++) {
         if (slice_starts(slice_str(*each), slice_str(variable))) {
             dirs[0] = *each + strlen(variable);
         }
     }
     for (size_t i = 0; i < sample->count; i++) {
-        has_witness = has_witness || sample->members[i].metrics != NULL;
+        has_any_metrics = has_any_metrics || sample->members[i].metrics != NULL;
     }
-    /* A list of one proves nothing, because all single members with the default flags have the same ID. */
-    for (size_t i = 0; i < ARRAY_LEN(dirs) && has_witness; i++) {
+    /* Take the first list that the metrics confirm. A list with one member is ignored, because all single members
+     * with the default flags have the same ID. */
+    for (size_t i = 0; i < ARRAY_LEN(dirs) && has_any_metrics; i++) {
         const Etcdserverpb__MemberListResponse *list = NULL;
         struct errbuf why;
         if (dirs[i][0] != 0 && local_members_read(ctl, dirs[i], &list, &why) == ERR_OK &&

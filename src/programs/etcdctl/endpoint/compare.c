@@ -1,8 +1,12 @@
-/* Compares every member with the first voter, at one revision. Whatever cannot be read is a failure.
+/* `etcdctl endpoint compare` compares every member with the first voter, the reference, at the reference's current
+ * revision. Whatever cannot be read is a failure. For each member:
  *
- * Equal hashes are sufficient. Learners have none, and hashes depend on the compaction, so otherwise the keys
- * themselves are compared. Each response must come from the member that was addressed: an advertised URL may lead to
- * another one. */
+ *   1. Wait until it has reached that revision.
+ *   2. Check that it has the same leader.
+ *   3. Compare the HashKV values; equal ones are sufficient.
+ *   4. Otherwise compare all keys, page by page. Learners return no hash, and hashes depend on the compaction.
+ *
+ * Each response must come from the member that was addressed: an advertised URL may lead to another one. */
 #include "programs/etcdctl/endpoint/compare.h"
 
 #include "base/text/gotext.h"
@@ -13,7 +17,7 @@
 
 #define CATCH_UP_POLL_NS (100 * NS_PER_MS)
 
-struct compared {
+struct member_conn {
     const Etcdserverpb__Member *member;
     struct client *client;
     const Etcdserverpb__HashKVResponse *hash; /* NULL: the member has returned none */
@@ -23,7 +27,7 @@ struct compare {
     struct ctl *ctl;
     const Etcdserverpb__MemberListResponse *list;
     int64_t revision;
-    struct compared reference;
+    struct member_conn reference;
     struct errbuf why;
 };
 
@@ -51,44 +55,47 @@ static bool is_from(const struct compare *compare, const Etcdserverpb__ResponseH
            header->member_id == member->id;
 }
 
-static FALLIBLE read_range(struct compare *compare, const struct compared *at, struct ctl_rpc *rpc)
+static FALLIBLE read_range(struct compare *compare, const struct member_conn *conn,
+                           struct ctl_rpc *rpc)
 {
     rpc->method = METHOD_RANGE;
-    TRY(call_with_retry(compare, at->client, rpc));
+    TRY(call_with_retry(compare, conn->client, rpc));
     const Etcdserverpb__RangeResponse *response = rpc->reply;
-    return is_from(compare, response->header, at->member)
+    return is_from(compare, response->header, conn->member)
                ? ERR_OK
                : errf(&compare->why, ERR_INVALID,
                       "another server responds at its advertised URL %s",
-                      at->member->clienturls[0]);
+                      conn->member->clienturls[0]);
 }
 
 /* Reads a member's current revision. On a voter the read is linearizable, which proves that it belongs to a quorum. */
-static FALLIBLE read_revision(struct compare *compare, const struct compared *at, int64_t *out)
+static FALLIBLE read_revision(struct compare *compare, const struct member_conn *conn, int64_t *out)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct ctl_rpc rpc = {.request = &request};
     request.key = pb_binary(SLICE("health"));
     request.count_only = true;
-    request.serializable = at->member->islearner;
-    TRY(read_range(compare, at, &rpc));
+    request.serializable = conn->member->islearner;
+    TRY(read_range(compare, conn, &rpc));
     *out = ((const Etcdserverpb__RangeResponse *)rpc.reply)->header->revision;
     return ERR_OK;
 }
 
-static void read_hash(struct compare *compare, struct compared *at)
+/* Sets conn->hash to the member's HashKV at the compared revision. On any failure it stays NULL. */
+static void read_hash(struct compare *compare, struct member_conn *conn)
 {
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     struct ctl_rpc rpc = {.method = METHOD_HASH_KV, .request = &request};
     request.revision = compare->revision;
-    if (!at->member->islearner && call_with_retry(compare, at->client, &rpc) == ERR_OK) {
+    if (!conn->member->islearner && call_with_retry(compare, conn->client, &rpc) == ERR_OK) {
         const Etcdserverpb__HashKVResponse *hash = rpc.reply;
-        at->hash = is_from(compare, hash->header, at->member) ? hash : NULL;
+        conn->hash = is_from(compare, hash->header, conn->member) ? hash : NULL;
     }
 }
 
-/* A learner accepts no login, but it accepts a voter's token. */
-static FALLIBLE borrow_token(struct compare *compare, struct client_options *options)
+/* Replaces the user and password in `options` with a token from the reference. A learner accepts no login, but it
+ * accepts a voter's token. */
+static FALLIBLE log_in_through_reference(struct compare *compare, struct client_options *options)
 {
     Etcdserverpb__AuthenticateRequest *request =
         pb_new(&compare->ctl->arena, &etcdserverpb__authenticate_request__descriptor);
@@ -117,17 +124,17 @@ static FALLIBLE connect_to(struct compare *compare, const char *const *urls, siz
     }
     options.endpoints = urls;
     options.endpoint_count = count;
-    TRY(may_be_learner ? borrow_token(compare, &options) : ERR_OK);
+    TRY(may_be_learner ? log_in_through_reference(compare, &options) : ERR_OK);
     TRY(client_new(ctl->env, ctl->loop, &options, out, &compare->why));
     return ctl__log_in(ctl, *out, &error) == GRPC_OK ? ERR_OK
                                                      : errf(&compare->why, ERR_IO, "%s", error);
 }
 
-static FALLIBLE connect_member(struct compare *compare, struct compared *at)
+static FALLIBLE connect_member(struct compare *compare, struct member_conn *conn)
 {
-    const Etcdserverpb__Member *member = at->member;
+    const Etcdserverpb__Member *member = conn->member;
     return connect_to(compare, (const char *const *)member->clienturls, member->n_clienturls,
-                      member->islearner, &at->client);
+                      member->islearner, &conn->client);
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */
@@ -140,6 +147,7 @@ static bool is_same_key(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
            a->version == b->version;
 }
 
+/* Fails with the first key in which two pages differ. */
 static FALLIBLE compare_pages(struct compare *compare, const Etcdserverpb__RangeResponse *a,
                               const Etcdserverpb__RangeResponse *b)
 {
@@ -150,6 +158,7 @@ static FALLIBLE compare_pages(struct compare *compare, const Etcdserverpb__Range
     if (i == a->n_kvs && i == b->n_kvs) {
         return ERR_OK;
     }
+    /* Name the smaller of the two keys at the mismatch, or the only one if a page has ended. */
     bool is_in_a = i == b->n_kvs || (i < a->n_kvs && slice_cmp(pb_bytes(a->kvs[i]->key),
                                                                pb_bytes(b->kvs[i]->key)) < 0);
     struct buf key = {0};
@@ -160,11 +169,13 @@ static FALLIBLE compare_pages(struct compare *compare, const Etcdserverpb__Range
     return ERR_CORRUPT;
 }
 
-static FALLIBLE compare_next_page(struct compare *compare, const struct compared *other,
+/* Reads the next page from both members and compares it. If smaller pages may cure an error, it returns ERR_OK
+ * without advancing, so that the page is retried. */
+static FALLIBLE compare_next_page(struct compare *compare, const struct member_conn *other,
                                   struct range_pager *pager, struct arena *arena)
 {
     Etcdserverpb__RangeRequest request = range_pager_request(pager);
-    const struct compared *sides[] = {&compare->reference, other};
+    const struct member_conn *sides[] = {&compare->reference, other};
     const Etcdserverpb__RangeResponse *pages[2];
     request.serializable = true;
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
@@ -180,7 +191,7 @@ static FALLIBLE compare_next_page(struct compare *compare, const struct compared
     return ERR_OK;
 }
 
-static FALLIBLE compare_keys(struct compare *compare, const struct compared *other)
+static FALLIBLE compare_keys(struct compare *compare, const struct member_conn *other)
 {
     struct range_pager pager;
     struct arena arena;
@@ -209,41 +220,41 @@ static FALLIBLE check_leader(struct compare *compare, struct client *client)
     TRY(call_with_retry(compare, client, &rpc));
     const Etcdserverpb__StatusResponse *status = rpc.reply;
     TRY(call_with_retry(compare, compare->reference.client, &rpc));
-    const Etcdserverpb__StatusResponse *wanted = rpc.reply;
+    const Etcdserverpb__StatusResponse *reference_status = rpc.reply;
     for (size_t i = 0; i < compare->list->n_members; i++) {
         is_member |= is_from(compare, status->header, compare->list->members[i]);
     }
     if (!is_member) {
         return errf(&compare->why, ERR_INVALID, "it is not a member of the cluster of %s", name);
     }
-    return status->leader != 0 && status->leader == wanted->leader
+    return status->leader != 0 && status->leader == reference_status->leader
                ? ERR_OK
                : errf(&compare->why, ERR_INVALID,
                       "its leader is %" PRIx64 ", but that of %s is %" PRIx64, status->leader, name,
-                      wanted->leader);
+                      reference_status->leader);
 }
 
 /* Waits until the member has reached the compared revision. It must not be ahead of the reference either, as a member
  * that was left out of a restore would be. */
-static FALLIBLE await_revision(struct compare *compare, const struct compared *other)
+static FALLIBLE await_revision(struct compare *compare, const struct member_conn *other)
 {
     mono_ns deadline = ctl__deadline(compare->ctl);
     int64_t revision = 0;
-    int64_t newest = 0;
+    int64_t reference_revision = 0;
     TRY(read_revision(compare, other, &revision));
     while (revision < compare->revision && env_now_mono(compare->ctl->env) < deadline) {
         ctl__sleep(compare->ctl, CATCH_UP_POLL_NS);
         TRY(read_revision(compare, other, &revision));
     }
-    TRY(read_revision(compare, &compare->reference, &newest));
-    return revision >= compare->revision && revision <= newest
+    TRY(read_revision(compare, &compare->reference, &reference_revision));
+    return revision >= compare->revision && revision <= reference_revision
                ? ERR_OK
                : errf(&compare->why, ERR_INVALID,
                       "it is at revision %" PRId64 ", but %s is at %" PRId64, revision,
-                      compare->reference.member->name, newest);
+                      compare->reference.member->name, reference_revision);
 }
 
-static FALLIBLE compare_member(struct compare *compare, struct compared *other)
+static FALLIBLE compare_member(struct compare *compare, struct member_conn *other)
 {
     const Etcdserverpb__HashKVResponse *hash = compare->reference.hash;
     TRY(connect_member(compare, other));
@@ -271,7 +282,7 @@ static FALLIBLE open_reference(struct compare *compare)
     return ERR_OK;
 }
 
-/* Clients use the endpoints, so none may be down or lead to another cluster. */
+/* Checks that one of --endpoints responds, and leads to this cluster, because clients use these URLs. */
 static FALLIBLE check_endpoint(struct compare *compare, const char *endpoint,
                                struct client **client)
 {
@@ -293,7 +304,7 @@ static int compare_all(struct compare *compare)
         return fail_member(compare, compare->reference.member);
     }
     for (size_t i = 0; i < compare->list->n_members; i++) {
-        struct compared other = {.member = compare->list->members[i]};
+        struct member_conn other = {.member = compare->list->members[i]};
         if (other.member != compare->reference.member &&
             compare_member(compare, &other) != ERR_OK) {
             code = fail_member(compare, other.member);

@@ -1,6 +1,16 @@
 /* `etcdctl endpoint health` checks all endpoints concurrently, each with its own client, and lists them in the order of
  * their responses. An endpoint is healthy only on positive evidence: an empty alarm list, which needs a Raft write, or
- * else its /health. */
+ * else its /health.
+ *
+ * The check of one endpoint is a probe, a chain of callbacks that ends in probe_end():
+ *
+ *   on_login -> on_read -> on_alarms -> on_status                  no alarm
+ *                                    -> on_status_after_failure    the alarm list has failed
+ *                                    -> on_health_page             no permission: GET /health
+ *                                       -> on_health_service       no HTTP: the gRPC health service
+ *
+ * With --cluster, if all are healthy, the members' Report responses then show whether the cluster would keep its
+ * quorum without one member. */
 #include "programs/etcdctl/endpoint/health.h"
 
 #include "client/client_rpc.h"
@@ -11,7 +21,7 @@
 #include "programs/diagnosis/fetch.h"
 
 /* The status only explains a failure, so it must add little to the command's timeout. */
-#define EXPLANATION_NS (500 * NS_PER_MS)
+#define FAILURE_STATUS_TIMEOUT_NS (500 * NS_PER_MS)
 /* A gRPC proxy forwards each request to a different member, so this many attempts should reach the leader. */
 #define PROXY_ATTEMPTS 20
 #define TOLERANCE_POLL_NS (100 * NS_PER_MS)
@@ -19,12 +29,12 @@
 void ctl__warn_of_clusters(struct ctl *ctl, const struct endpoint_seen *list, size_t count)
 {
     uint64_t first = 0;
-    bool is_one = true;
+    bool is_one_cluster = true;
     for (size_t i = 0; i < count; i++) {
         first = first == 0 ? list[i].cluster_id : first;
-        is_one = is_one && (list[i].cluster_id == 0 || list[i].cluster_id == first);
+        is_one_cluster = is_one_cluster && (list[i].cluster_id == 0 || list[i].cluster_id == first);
     }
-    if (is_one) {
+    if (is_one_cluster) {
         return;
     }
     buf_append_str(&ctl->err, "Warning: these endpoints belong to different clusters, which share "
@@ -52,7 +62,7 @@ struct probe {
     uint64_t took_ns;
     uint64_t cluster_id; /* 0: unknown */
     uint64_t member_id;  /* 0: unknown */
-    bool has_status;
+    bool has_status;     /* the Status request has succeeded */
     /* The request for /health, if the user may not list the alarms. */
     struct surveyor *surveyor;
     struct fetch fetch;
@@ -65,8 +75,8 @@ struct health_check {
     struct print_health *list; /* in the order of the responses */
     size_t count;
     size_t done_count;
-    bool is_over;
-    bool is_partial; /* Neither the leader nor all voters have been queried. */
+    bool is_done;
+    bool has_unchecked_voters; /* Neither the leader nor all voters have been queried. */
 };
 
 static struct client_options options_of(const struct probe *probe)
@@ -78,6 +88,7 @@ static struct client_options options_of(const struct probe *probe)
     return options;
 }
 
+/* Records the endpoint's result. An empty `error` means healthy. */
 static void probe_end(struct probe *probe, const char *error)
 {
     struct health_check *check = probe->check;
@@ -88,10 +99,10 @@ static void probe_end(struct probe *probe, const char *error)
         .took_ns = probe->took_ns,
         .error = arena_printf(&check->ctl->arena, "%s", error),
     };
-    check->is_over = check->done_count == check->count;
+    check->is_done = check->done_count == check->count;
 }
 
-static bool is_refusal(const struct client_result *result)
+static bool is_auth_denied(const struct client_result *result)
 {
     return status_is(result->message, STATUS_PERMISSION_DENIED) ||
            status_is(result->message, STATUS_USER_EMPTY);
@@ -113,7 +124,7 @@ static void on_health_service(struct client_call *call, const struct client_resu
     }
 }
 
-/* Returns "" if there is no such string. */
+/* Returns the string in the field `name`, or "" if there is none. */
 static const char *text_field(const struct json *object, const char *name)
 {
     const struct json *field = json_get(object, name);
@@ -162,7 +173,7 @@ static void request_health_page(struct probe *probe)
 
 /* Checks the status for a data inconsistency: members that disagree without a majority serve reads and raise no alarm.
  * If the status is unavailable, as without permission, the empty alarm list is sufficient. */
-static void probe_status(void *ctx, const struct client_result *result, void *reply)
+static void on_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
     probe->has_status = result->status == GRPC_OK;
@@ -170,7 +181,7 @@ static void probe_status(void *ctx, const struct client_result *result, void *re
     probe_end(probe, error != NULL ? error : "");
 }
 
-static void explain_missing_alarms(void *ctx, const struct client_result *result, void *reply)
+static void on_status_after_failure(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
     const char *fault = result->status == GRPC_OK ? health_fault(reply) : NULL;
@@ -184,23 +195,23 @@ static void request_status(struct probe *probe, mono_ns deadline, client_rpc_fn 
     client_rpc_start(probe->client, METHOD_STATUS, &request, deadline, done, probe);
 }
 
-static void probe_alarms(void *ctx, const struct client_result *result, void *reply)
+static void on_alarms(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
-    if (is_refusal(result)) {
+    if (is_auth_denied(result)) {
         request_health_page(probe);
         return;
     }
     if (result->status != GRPC_OK) {
-        request_status(probe, env_now_mono(probe->check->ctl->env) + EXPLANATION_NS,
-                       explain_missing_alarms);
+        request_status(probe, env_now_mono(probe->check->ctl->env) + FAILURE_STATUS_TIMEOUT_NS,
+                       on_status_after_failure);
         return;
     }
     const Etcdserverpb__AlarmResponse *alarms = reply;
     probe->cluster_id = alarms->header == NULL ? 0 : alarms->header->cluster_id;
     probe->member_id = alarms->header == NULL ? 0 : alarms->header->member_id;
     if (alarms->n_alarms == 0) {
-        request_status(probe, probe->deadline, probe_status);
+        request_status(probe, probe->deadline, on_status);
         return;
     }
     struct buf error = {0};
@@ -215,20 +226,20 @@ static void probe_alarms(void *ctx, const struct client_result *result, void *re
     buf_fini(&error);
 }
 
-static void probe_read(void *ctx, const struct client_result *result, void *reply)
+static void on_read(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
     (void)reply;
     probe->took_ns = env_now_mono(probe->check->ctl->env) - probe->started;
-    if (result->status != GRPC_OK && !is_refusal(result)) {
+    if (result->status != GRPC_OK && !is_auth_denied(result)) {
         probe_end(probe, result->error);
         return;
     }
     Etcdserverpb__AlarmRequest request = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    client_rpc_start(probe->client, METHOD_ALARM, &request, probe->deadline, probe_alarms, probe);
+    client_rpc_start(probe->client, METHOD_ALARM, &request, probe->deadline, on_alarms, probe);
 }
 
-static void probe_login(struct client *client, const struct client_result *result, void *ctx)
+static void on_login(struct client *client, const struct client_result *result, void *ctx)
 {
     struct probe *probe = ctx;
     (void)client;
@@ -240,7 +251,7 @@ static void probe_login(struct client *client, const struct client_result *resul
     request.key = pb_binary(SLICE("health"));
     probe->started = env_now_mono(probe->check->ctl->env);
     probe->deadline = ctl__deadline(probe->check->ctl);
-    client_rpc_start(probe->client, METHOD_RANGE, &request, probe->deadline, probe_read, probe);
+    client_rpc_start(probe->client, METHOD_RANGE, &request, probe->deadline, on_read, probe);
 }
 
 static void probe_start(struct probe *probe)
@@ -251,13 +262,13 @@ static void probe_start(struct probe *probe)
     if (client_new(ctl->env, ctl->loop, &options, &probe->client, &why) != ERR_OK) {
         probe_end(probe, why.text);
     } else {
-        client_login(probe->client, probe_login, probe);
+        client_login(probe->client, on_login, probe);
     }
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static bool has_lost(const Etcdcpb__ReportResponse *report, uint64_t id)
+static bool is_disconnected_from(const Etcdcpb__ReportResponse *report, uint64_t id)
 {
     for (size_t i = 0; i < report->n_disconnected; i++) {
         if (report->disconnected[i] == id) {
@@ -277,7 +288,7 @@ static const char *quorum_risk_in(const Etcdcpb__ReportResponse *report)
     for (size_t i = 0; i < report->n_members; i++) {
         const Etcdserverpb__Member *member = report->members[i];
         voters += !member->islearner;
-        reached += !member->islearner && !has_lost(report, member->id);
+        reached += !member->islearner && !is_disconnected_from(report, member->id);
     }
     if (voters < 3 || report->status == NULL || report->status->islearner) {
         return NULL;
@@ -285,6 +296,8 @@ static const char *quorum_risk_in(const Etcdcpb__ReportResponse *report)
     if (tolerance != NULL) {
         return tolerance->failures == 0 ? tolerance->reason : NULL;
     }
+    /* Only the leader reports a tolerance. For a follower, the risk is that the voters that it reaches, less one,
+     * are no majority. */
     return 2 * reached <= voters + 2 ? "a follower reaches too few of the other voters" : NULL;
 }
 
@@ -309,7 +322,8 @@ static const char *find_quorum_risk(struct health_check *check)
 {
     Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
     const char *risk = NULL;
-    for (size_t i = 0; i < check->count * (check->is_partial ? PROXY_ATTEMPTS : 1); i++) {
+    /* Query each endpoint once, or up to PROXY_ATTEMPTS times while the reports leave voters unchecked. */
+    for (size_t i = 0; i < check->count * (check->has_unchecked_voters ? PROXY_ATTEMPTS : 1); i++) {
         const struct probe *probe = &check->probes[i % check->count];
         struct ctl_rpc rpc = {
             .method = METHOD_REPORT, .request = &request, .deadline = ctl__deadline(check->ctl)};
@@ -323,7 +337,8 @@ static const char *find_quorum_risk(struct health_check *check)
             continue;
         }
         const Etcdcpb__ReportResponse *report = rpc.reply;
-        check->is_partial = report->failure_tolerance == NULL && !covers_voters(check, report);
+        check->has_unchecked_voters =
+            report->failure_tolerance == NULL && !covers_voters(check, report);
         if (report->failure_tolerance != NULL) {
             return quorum_risk_in(report);
         }
@@ -332,8 +347,9 @@ static const char *find_quorum_risk(struct health_check *check)
     return risk;
 }
 
-/* Healthy endpoints reveal neither a broken connection between followers nor a voter that has never started. The leader
- * needs seconds to notice a restored connection, so a risk counts only if it outlasts the command's timeout. */
+/* Repeats find_quorum_risk() until it finds none or the command's timeout passes, because the leader needs seconds
+ * to notice a restored connection. Healthy endpoints alone reveal neither a broken connection between followers nor
+ * a voter that has never started. */
 static const char *find_persistent_risk(struct health_check *check)
 {
     mono_ns deadline = ctl__deadline(check->ctl);
@@ -342,7 +358,7 @@ static const char *find_persistent_risk(struct health_check *check)
         ctl__sleep(check->ctl, TOLERANCE_POLL_NS);
         risk = find_quorum_risk(check);
     }
-    if (check->is_partial) {
+    if (check->has_unchecked_voters) {
         buf_append_str(&check->ctl->err, "Warning: these endpoints do not reach every voter, so it "
                                          "is unknown whether one may be stopped\n");
     }
@@ -360,13 +376,13 @@ int ctl__endpoint_health(const struct command_call *call)
     }
     check.probes = arena_zalloc(&ctl->arena, (check.count + 1) * sizeof(*check.probes));
     check.list = arena_zalloc(&ctl->arena, (check.count + 1) * sizeof(*check.list));
-    check.is_over = check.count == 0;
+    check.is_done = check.count == 0;
     for (size_t i = 0; i < check.count; i++) {
         check.probes[i].check = &check;
         check.probes[i].endpoint = endpoints[i];
         probe_start(&check.probes[i]);
     }
-    ctl__wait(ctl, &check.is_over);
+    ctl__wait(ctl, &check.is_done);
     bool is_healthy = true;
     struct endpoint_seen *seen = arena_alloc(&ctl->arena, (check.count + 1) * sizeof(*seen));
     for (size_t i = 0; i < check.count; i++) {

@@ -80,11 +80,12 @@ static enum err read_source(void *ctx, void *data, size_t len, size_t *count_out
     return source->terminal->read_input(source->handle, data, len, count_out, why);
 }
 
-static int sort_records(struct import *import, struct records *records)
+/* Phase 1: passes every record to the sorter, except the keys that store limits and quotas. */
+static int read_and_sort_records(struct import *import, struct records *records)
 {
     struct record record;
     struct errbuf why;
-    uint64_t flagged_count = 0;
+    uint64_t consul_flags_count = 0;
     enum err err;
     while ((err = records_next(records, &record, &why)) == ERR_OK) {
         if (ctl__skips_rule(import->ctl, record.key, &import->has_skipped_rule)) {
@@ -94,6 +95,7 @@ static int sort_records(struct import *import, struct records *records)
         if (code != CTL_OK) {
             return code;
         }
+        /* The number packs the record's line and whether its key had a lease: see IMPORT_LEASED. */
         struct spool_entry entry = {.key = record.key,
                                     .value = record.value,
                                     .number = (int64_t)record.line * 2 +
@@ -103,15 +105,15 @@ static int sort_records(struct import *import, struct records *records)
         }
         import->input_count++;
         import->under_prefix_count += slice_starts(record.key, import->prefix);
-        flagged_count += record.has_consul_flags;
+        consul_flags_count += record.has_consul_flags;
     }
     if (err != ERR_EOF) {
         bool is_invalid = err == ERR_INVALID || err == ERR_TOO_LARGE;
         return ctl__fail(import->ctl, is_invalid ? CTL_INVALID_INPUT : CTL_ERROR, "%s", why.text);
     }
-    if (flagged_count > 0) {
+    if (consul_flags_count > 0) {
         outcome_note(import->ctl, "etcd cannot store Consul's flags; keys affected: %" PRIu64,
-                     flagged_count);
+                     consul_flags_count);
     }
     if (records_omission(records) != NULL) {
         outcome_omit(import->ctl, "%s is incomplete: %s", import->name, records_omission(records));
@@ -120,13 +122,13 @@ static int sort_records(struct import *import, struct records *records)
                                                         : import__spool_failed(import, &why);
 }
 
-/* Runs the phases that change nothing. */
-static int prepare(struct import *import, struct source *source)
+/* Runs phases 1 to 3, which change nothing. */
+static int read_plan_and_check(struct import *import, struct source *source)
 {
     struct ctl *ctl = import->ctl;
     struct records *records = records_new(import->name, source->encoding, read_source, source);
     import->input = sorter_new(&import->spool_options);
-    int code = sort_records(import, records);
+    int code = read_and_sort_records(import, records);
     records_free(&records);
     code = code == CTL_OK ? import__load_quotas(import) : code;
     code = code == CTL_OK ? import__plan(import) : code;
@@ -134,20 +136,20 @@ static int prepare(struct import *import, struct source *source)
     buf_fini(&import->revisions.value);
     import__report_conflicts(import);
     code = code == CTL_OK ? import__check_quotas(import) : code;
-    code = code == CTL_OK && !import->is_dry ? import__probe(import) : code;
+    code = code == CTL_OK && !import->is_dry_run ? import__test_writes(import) : code;
     if (code != CTL_OK) {
         return code;
     }
-    /* A note is sufficient here, because the deletions still need the user's approval. */
+    /* Warn if the input has no key under the --prune prefix. The deletions still need the user's approval. */
     if (import->planned.deleted > 0 && import->under_prefix_count == 0) {
         outcome_note(ctl, "%s lists none of the keys to prune, so it may be the wrong file",
                      import->name);
     }
-    return import->is_dry ? outcome_approve_dry_run(ctl, import->planned.deleted)
-                          : outcome_approve(ctl, import->planned.deleted);
+    return import->is_dry_run ? outcome_approve_dry_run(ctl, import->planned.deleted)
+                              : outcome_approve(ctl, import->planned.deleted);
 }
 
-static void report_fields(const struct import *import, const struct import_counts *counts)
+static void add_json_fields(const struct import *import, const struct import_counts *counts)
 {
     struct ctl *ctl = import->ctl;
     outcome_count(ctl, "created", counts->created);
@@ -155,12 +157,12 @@ static void report_fields(const struct import *import, const struct import_count
     outcome_count(ctl, "deleted", counts->deleted);
     outcome_count(ctl, "unchanged", import->unchanged);
     outcome_count(ctl, "skipped_leased", import->skipped_leased);
-    if (import->is_dry) {
-        struct slice listed = buf_slice(&import->listed);
+    if (import->is_dry_run) {
+        struct slice changes_json = buf_slice(&import->changes_json);
         buf_append_str(outcome_field(ctl, "dry_run"), "true");
         struct buf *out = outcome_field(ctl, "changes");
         buf_append_byte(out, '[');
-        buf_append_slice(out, slice_skip(listed, listed.len > 0));
+        buf_append_slice(out, slice_skip(changes_json, changes_json.len > 0));
         buf_append_byte(out, ']');
     }
 }
@@ -174,21 +176,21 @@ static void print_summary(const struct import *import, const struct import_count
     if (import->skipped_leased > 0) {
         buf_printf(out, ", %" PRIu64 " with a lease skipped", import->skipped_leased);
     }
-    buf_append_str(out, import->is_dry ? " (dry run: nothing is written)\n" : "\n");
+    buf_append_str(out, import->is_dry_run ? " (dry run: nothing is written)\n" : "\n");
 }
 
 static int run_phases(struct import *import, struct source *source)
 {
     struct ctl *ctl = import->ctl;
-    int code = prepare(import, source);
+    int code = read_plan_and_check(import, source);
     if (code != CTL_OK) {
         buf_append_str(&ctl->err, "No keys were changed.\n");
         return code;
     }
     ctl__flush(ctl);
     struct import_counts counts = import->planned;
-    code = import->is_dry ? CTL_OK : import__apply(import, &counts);
-    report_fields(import, &counts);
+    code = import->is_dry_run ? CTL_OK : import__apply(import, &counts);
+    add_json_fields(import, &counts);
     if (code == CTL_OK && !outcome_is_json(ctl)) {
         print_summary(import, &counts);
     }
@@ -196,7 +198,7 @@ static int run_phases(struct import *import, struct source *source)
         outcome_note(ctl,
                      "keys with a lease belong to their holder; --include-leased changes them too");
     }
-    return import->is_dry
+    return import->is_dry_run
                ? outcome_of_dry_run(ctl, counts.created + counts.updated + counts.deleted)
                : code;
 }
@@ -204,14 +206,14 @@ static int run_phases(struct import *import, struct source *source)
 static int check_prune(struct ctl *ctl, const struct pflag_set *flags)
 {
     const char *prefix = pflag_str(flags, "prune");
-    /* `--prune --dry-run` would take the second flag for the prefix, and write. */
+    /* Reject `--prune --dry-run`, which would take the second flag for the prefix, and write. */
     if (strncmp(prefix, "--", 2) == 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--prune needs a prefix, such as --prune=config/");
     }
     if (pflag_changed(flags, "prune") && pflag_bool(flags, "prune-all")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--prune cannot be combined with --prune-all");
     }
-    /* No command is offered for copying, because the usual cause is an unset variable. */
+    /* Reject an empty prefix without offering a corrected command: the usual cause is an unset variable. */
     if (pflag_changed(flags, "prune") && prefix[0] == 0) {
         return ctl__fail(
             ctl, CTL_BAD_ARGS,
@@ -263,7 +265,7 @@ static int import_run(const struct command_call *call)
         const char *tmpdir = environment_get(ctl->environment, "TMPDIR");
         struct import import = {.ctl = ctl,
                                 .name = is_stdin ? "stdin" : path,
-                                .is_dry = pflag_bool(flags, "dry-run"),
+                                .is_dry_run = pflag_bool(flags, "dry-run"),
                                 .includes_leased = pflag_bool(flags, "include-leased"),
                                 .prunes =
                                     pflag_changed(flags, "prune") || pflag_bool(flags, "prune-all"),
@@ -280,7 +282,7 @@ static int import_run(const struct command_call *call)
         for (size_t i = 0; i < IMPORT_PART_COUNT; i++) {
             spool_fini(&import.plan[i]);
         }
-        buf_fini(&import.listed);
+        buf_fini(&import.changes_json);
     }
     ctl->terminal->close_input(source.handle);
     return code;

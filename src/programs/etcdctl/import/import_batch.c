@@ -44,6 +44,7 @@ bool import__is_over_quota(const struct ctl_rpc *rpc)
 
 size_t import__retry_count(struct import *import, const struct ctl_rpc *rpc, size_t count)
 {
+    /* The limit on operations is remembered for later transactions; that on bytes depends on the values. */
     if (count > 1 && strstr(rpc->error, "too many operations in txn request") != NULL) {
         import->txn_keys_max = count / 2;
         return count / 2;
@@ -51,8 +52,9 @@ size_t import__retry_count(struct import *import, const struct ctl_rpc *rpc, siz
     return import__is_too_large(rpc) ? count / 2 : 0;
 }
 
-static bool send_ranges(struct ctl *ctl, const struct spool_entry *entries, size_t count,
-                        struct arena *arena, struct ctl_rpc *rpc)
+/* Reads the keys of `entries` in one transaction, with a Range operation for each. */
+static bool send_key_reads(struct ctl *ctl, const struct spool_entry *entries, size_t count,
+                           struct arena *arena, struct ctl_rpc *rpc)
 {
     Etcdserverpb__TxnRequest *txn = pb_new(arena, &etcdserverpb__txn_request__descriptor);
     txn->n_success = count;
@@ -72,9 +74,9 @@ static bool send_ranges(struct ctl *ctl, const struct spool_entry *entries, size
     return ctl__call(ctl, ctl->client, rpc);
 }
 
-static int visit_ranges(struct ctl *ctl, const Etcdserverpb__TxnResponse *reply,
-                        const struct spool_entry *entries, size_t count, import_visit_fn *visit,
-                        void *ctx)
+static int visit_read_results(struct ctl *ctl, const Etcdserverpb__TxnResponse *reply,
+                              const struct spool_entry *entries, size_t count,
+                              import_visit_fn *visit, void *ctx)
 {
     int code = CTL_OK;
     for (size_t i = 0; i < count && code == CTL_OK; i++) {
@@ -95,20 +97,20 @@ int import__look_up(struct import *import, const struct spool_entry *entries, si
 {
     struct ctl *ctl = import->ctl;
     struct arena arena;
-    size_t step = import->txn_keys_max;
+    size_t txn_size = import->txn_keys_max;
     int code = CTL_OK;
     arena_init(&arena);
     while (count > 0 && code == CTL_OK) {
         struct ctl_rpc rpc;
-        step = MIN(step, count);
+        txn_size = MIN(txn_size, count);
         arena_reset(&arena);
-        if (send_ranges(ctl, entries, step, &arena, &rpc)) {
-            code = visit_ranges(ctl, rpc.reply, entries, step, visit, ctx);
-            entries += step;
-            count -= step;
+        if (send_key_reads(ctl, entries, txn_size, &arena, &rpc)) {
+            code = visit_read_results(ctl, rpc.reply, entries, txn_size, visit, ctx);
+            entries += txn_size;
+            count -= txn_size;
         } else {
-            step = import__retry_count(import, &rpc, step);
-            code = step > 0 ? CTL_OK : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+            txn_size = import__retry_count(import, &rpc, txn_size);
+            code = txn_size > 0 ? CTL_OK : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
         }
     }
     arena_fini(&arena);

@@ -31,6 +31,7 @@ struct import_counts {
 struct quota_forecast;
 struct record;
 
+/* The state of --if-unchanged. */
 struct import_revisions {
     bool are_checked; /* --if-unchanged */
     int64_t newest;   /* the highest mod_revision in the input */
@@ -41,21 +42,23 @@ struct import_revisions {
 struct import {
     struct ctl *ctl;
     const char *name; /* of the input, for messages */
-    bool is_dry;
-    bool has_skipped_rule;
+    bool is_dry_run;
+    bool has_skipped_rule; /* the note about skipped limits and quotas has been printed */
     bool includes_leased;
     bool prunes;
     struct slice prefix; /* of --prune */
     struct spool_options spool_options;
     struct sorter *input;
     uint64_t input_count;
-    uint64_t under_prefix_count;
+    uint64_t under_prefix_count; /* input keys under the --prune prefix */
     /* The plan, in key order. An entry's number is the key's mod_revision, or 0 if it is absent. */
     struct spool plan[IMPORT_PART_COUNT];
     struct import_counts planned;
     uint64_t unchanged;
     uint64_t skipped_leased;
-    struct buf listed; /* the changes of a dry run as JSON, each after a comma */
+    struct buf changes_json; /* the changes of a dry run as JSON, each after a comma */
+    /* The largest put of the plan, whose size import__test_writes() tests: its place in the plan, and its input
+     * line. */
     enum import_part largest_put_part;
     uint64_t largest_put_offset;
     size_t largest_put_bytes;
@@ -115,8 +118,8 @@ int import__plan(struct import *import);
 /* Reads the quotas that the endpoint enforces, if the user may see them. */
 int import__load_quotas(struct import *import);
 /* Adds a planned change to the usage of its quotas. `stored` is NULL for a new key. */
-void import__charge(struct import *import, enum import_part part, const struct spool_entry *entry,
-                    const Mvccpb__KeyValue *stored);
+void import__forecast_change(struct import *import, enum import_part part,
+                             const struct spool_entry *entry, const Mvccpb__KeyValue *stored);
 /* Fails if the result of the plan would exceed a quota. */
 int import__check_quotas(struct import *import);
 
@@ -128,10 +131,11 @@ int import__check_quotas(struct import *import);
 int import__attach_revision(struct import *import, struct record *record);
 /* Removes the appended revision from the entry's value, and returns it. */
 int64_t import__detach_revision(const struct import *import, struct spool_entry *entry);
-/* Each reports a key that has changed since the export as an omission, and returns false. */
-bool import__may_put(struct import *import, struct slice key, int64_t exported,
-                     const Mvccpb__KeyValue *stored);
-bool import__may_delete(struct import *import, const Mvccpb__KeyValue *stored);
+/* Each returns true if the key is unchanged since the export, where it had the mod_revision `exported`. Otherwise it
+ * reports the conflict as an omission. */
+bool import__check_put(struct import *import, struct slice key, int64_t exported,
+                       const Mvccpb__KeyValue *stored);
+bool import__check_delete(struct import *import, const Mvccpb__KeyValue *stored);
 /* Prints the summary of the conflicts. Call it after planning. */
 void import__report_conflicts(struct import *import);
 
@@ -139,7 +143,7 @@ void import__report_conflicts(struct import *import);
 
 /* Checks, without changing a key, that the server accepts the largest put of the plan, and that the
  * user may write all of its keys. */
-int import__probe(struct import *import);
+int import__test_writes(struct import *import);
 /* Applies the plan. After a failure it also prints what was applied. *out counts the applied changes. */
 int import__apply(struct import *import, struct import_counts *out);
 

@@ -1,9 +1,11 @@
-/* import --if-unchanged: refuses to overwrite or delete a key that has changed since the export.
+/* `etcdctl import --if-unchanged` refuses to overwrite or delete a key that has changed since the export.
  *
- * A record's mod_revision is that of its key at the export, and a record without one claims that the key was absent. A
- * key to prune has no record. It is known to be unchanged only if it is not newer than the newest record.
+ * A record is one key of the input file. Its mod_revision is that of the key at the export, and a record without one
+ * claims that the key was absent. A key to prune has no record; it counts as unchanged only if it is not newer than
+ * the newest record.
  *
- * The revision travels through the sorter at the end of the record's value. */
+ * The sorter's entries have no field for the revision, so its 8 bytes are appended to the value before sorting, and
+ * removed afterwards. */
 #include "programs/etcdctl/import/import_priv.h"
 
 #include "programs/common/input/records.h"
@@ -52,21 +54,22 @@ static void report_conflict(struct import *import, struct slice key, const char 
     }
 }
 
-bool import__may_put(struct import *import, struct slice key, int64_t exported,
-                     const Mvccpb__KeyValue *stored)
+bool import__check_put(struct import *import, struct slice key, int64_t exported_revision,
+                       const Mvccpb__KeyValue *stored)
 {
-    if (!import->revisions.are_checked || exported == (stored == NULL ? 0 : stored->mod_revision)) {
+    if (!import->revisions.are_checked ||
+        exported_revision == (stored == NULL ? 0 : stored->mod_revision)) {
         return true;
     }
     report_conflict(import, key,
                     stored == NULL ? "has been deleted since the export"
-                    : exported == 0
+                    : exported_revision == 0
                         ? "exists with another value, and its record has no mod_revision"
                         : "has changed since the export");
     return false;
 }
 
-bool import__may_delete(struct import *import, const Mvccpb__KeyValue *stored)
+bool import__check_delete(struct import *import, const Mvccpb__KeyValue *stored)
 {
     if (!import->revisions.are_checked || stored->mod_revision <= import->revisions.newest) {
         return true;

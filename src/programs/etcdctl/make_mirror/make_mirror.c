@@ -3,7 +3,19 @@
  * It has three more flags than upstream etcdctl (mirror_priv.h): --checkpoint resumes where the mirror stopped, --prune
  * deletes keys that the source does not have, and --leases copies the leases of the keys. With --rev, upstream writes
  * keys under different names, because it handles --dest-prefix only before a full copy. This command always maps the
- * prefixes in the same way. */
+ * prefixes in the same way.
+ *
+ * The code calls the destination the target. One attempt, mirror_from(), does this:
+ *
+ *   checkpoint                     start
+ *   none                           a full copy; with --rev, no copy, and changes from that revision
+ *   of an unfinished copy          the rest of that copy
+ *   of a finished copy             the changes after its revision
+ *   compacted in the source        a new full copy (mirror->must_copy)
+ *   other cluster, or ahead        none: the source was restored or replaced, so the command fails
+ *
+ * It then follows the source's changes. After MIRROR_AGAIN or MIRROR_RELOAD, which are negative, the command makes a
+ * new attempt. */
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "client/client_rpc.h"
@@ -72,27 +84,29 @@ static void prefix_range(struct arena *arena, struct slice prefix, struct slice 
     *end_out = client_prefix_end(arena, prefix);
 }
 
-static int range_failed(struct mirror *mirror, const struct ctl_rpc *rpc)
+static int handle_range_failure(struct mirror *mirror, const struct ctl_rpc *rpc)
 {
     /* The source was compacted during a copy, so the copy restarts at a later revision. */
     if (mirror->checkpoint_key.len > 0 && rpc->status == GRPC_OUT_OF_RANGE) {
         mirror->must_copy = true;
         return MIRROR_AGAIN;
     }
-    return mirror__failed(mirror, rpc);
+    return mirror__handle_failure(mirror, rpc);
 }
 
-static int range(struct mirror *mirror, struct client *client, struct arena *arena,
-                 const Etcdserverpb__RangeRequest *request, const Etcdserverpb__RangeResponse **out)
+static int send_range(struct mirror *mirror, struct client *client, struct arena *arena,
+                      const Etcdserverpb__RangeRequest *request,
+                      const Etcdserverpb__RangeResponse **out)
 {
     struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = request};
     if (!mirror__call(mirror, client, arena, &rpc)) {
-        return range_failed(mirror, &rpc);
+        return handle_range_failure(mirror, &rpc);
     }
     *out = rpc.reply;
     return CTL_OK;
 }
 
+/* Reads the pager's next page, and retries with smaller pages after an error that this may cure. */
 static int next_page(struct mirror *mirror, struct client *client, struct arena *arena,
                      struct range_pager *pager, const Etcdserverpb__RangeResponse **out)
 {
@@ -105,22 +119,24 @@ static int next_page(struct mirror *mirror, struct client *client, struct arena 
             return CTL_OK;
         }
         if (!range_pager_shrink(pager, rpc.status, rpc.error)) {
-            return range_failed(mirror, &rpc);
+            return handle_range_failure(mirror, &rpc);
         }
     }
 }
 
-/* The client reconnects silently, so any response can come from a cluster that has replaced the source. */
+/* Returns true if a response is not from the cluster that has been mirrored so far. The client reconnects silently,
+ * so any response can come from a cluster that has replaced the source. */
 static bool is_from_other_cluster(const struct mirror *mirror,
                                   const Etcdserverpb__ResponseHeader *header)
 {
     return header != NULL && header->cluster_id != 0 &&
-           header->cluster_id != mirror->done.cluster_id;
+           header->cluster_id != mirror->position.cluster_id;
 }
 
 /* Stops mirroring from a restored or replaced source. It may be empty or stale, and the destination then has the only
  * copy of the data. */
-static int refuse_source(const struct mirror *mirror, const Etcdserverpb__ResponseHeader *header)
+static int fail_source_replaced(const struct mirror *mirror,
+                                const Etcdserverpb__ResponseHeader *header)
 {
     bool has_checkpoint = mirror->checkpoint_key.len > 0;
     return ctl__fail(
@@ -129,7 +145,7 @@ static int refuse_source(const struct mirror *mirror, const Etcdserverpb__Respon
         "%lld, but the destination has cluster %llx up to revision %lld); to overwrite the "
         "destination with this source, %s%.*s%s",
         (unsigned long long)header->cluster_id, (long long)header->revision,
-        (unsigned long long)mirror->done.cluster_id, (long long)mirror->done.revision,
+        (unsigned long long)mirror->position.cluster_id, (long long)mirror->position.revision,
         has_checkpoint ? "delete the destination's checkpoint key \"" : "start the mirror again",
         (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
         has_checkpoint ? "\"" : "");
@@ -148,11 +164,11 @@ struct copy {
 };
 
 /* Deletes the destination's keys in [copy->target_from, end) that are not in the source's `page`. */
-static int prune(struct copy *copy, const Etcdserverpb__RangeResponse *page, struct slice end)
+static int prune_up_to(struct copy *copy, const Etcdserverpb__RangeResponse *page, struct slice end)
 {
     struct mirror *mirror = copy->mirror;
     struct arena arena;
-    size_t at = 0;
+    size_t source_index = 0;
     int code = CTL_OK;
     struct range_pager target;
     arena_init(&arena);
@@ -166,12 +182,14 @@ static int prune(struct copy *copy, const Etcdserverpb__RangeResponse *page, str
         for (size_t i = 0; code == CTL_OK && i < target_page->n_kvs; i++) {
             struct slice key = pb_bytes(target_page->kvs[i]->key);
             int order = 1;
-            for (; at < page->n_kvs && order > 0; at += order > 0) {
-                order =
-                    slice_cmp(key, mirror__map(mirror, &copy->arena, pb_bytes(page->kvs[at]->key)));
+            /* Advance in the source's page to the first key that is not less than `key`. `order` ends as 0 only if
+             * the source has `key`. */
+            for (; source_index < page->n_kvs && order > 0; source_index += order > 0) {
+                order = slice_cmp(key, mirror__target_key(mirror, &copy->arena,
+                                                          pb_bytes(page->kvs[source_index]->key)));
             }
             if (order != 0 && !slice_eq(key, mirror->checkpoint_key)) {
-                code = mirror__delete(mirror, key);
+                code = mirror__add_delete(mirror, key);
             }
         }
         arena_reset(&arena);
@@ -191,14 +209,15 @@ static int copy_keys(struct copy *copy, const Etcdserverpb__RangeResponse *page)
         Mvccpb__Event event = MVCCPB__EVENT__INIT;
         Mvccpb__Event *events[] = {&event};
         event.kv = page->kvs[i];
-        code = mirror__add(mirror, events, 1);
+        code = mirror__add_events(mirror, events, 1);
         if (code == CTL_OK) {
-            mirror__copied_to(mirror, pb_bytes(page->kvs[i]->key));
+            mirror__set_copied_to(mirror, pb_bytes(page->kvs[i]->key));
         }
     }
     return code;
 }
 
+/* Copies the source's next page. With --prune, it first deletes the destination's extra keys in the same range. */
 static int copy_page(struct copy *copy)
 {
     struct mirror *mirror = copy->mirror;
@@ -209,12 +228,13 @@ static int copy_page(struct copy *copy)
         return code;
     }
     if (is_from_other_cluster(mirror, page->header)) {
-        return refuse_source(mirror, page->header);
+        return fail_source_replaced(mirror, page->header);
     }
     if (mirror->prunes) {
-        code = prune(copy, page,
-                     source->has_more ? mirror__map(mirror, &copy->arena, buf_slice(&source->from))
-                                      : copy->target_end);
+        code = prune_up_to(copy, page,
+                           source->has_more
+                               ? mirror__target_key(mirror, &copy->arena, buf_slice(&source->from))
+                               : copy->target_end);
     }
     if (code == CTL_OK) {
         code = copy_keys(copy, page);
@@ -225,22 +245,22 @@ static int copy_page(struct copy *copy)
     return code;
 }
 
-/* Copies the source's keys at mirror->done.revision, starting after the key mirror->done.after. */
+/* Copies the source's keys at mirror->position.revision, starting after the key mirror->position.copied_to. */
 static int copy_all(struct mirror *mirror)
 {
     struct copy copy = {.mirror = mirror, .progress = {.ctl = mirror->ctl, .unit = "keys"}};
-    struct arena ends;
+    struct arena range_arena;
     struct slice target_from;
     int code = CTL_OK;
     arena_init(&copy.arena);
-    arena_init(&ends);
-    range_pager_init(&copy.source, mirror->prefix, client_prefix_end(&ends, mirror->prefix),
-                     mirror->done.revision);
+    arena_init(&range_arena);
+    range_pager_init(&copy.source, mirror->prefix, client_prefix_end(&range_arena, mirror->prefix),
+                     mirror->position.revision);
     copy.source.limit_max = PAGE_KEYS_MAX;
-    prefix_range(&ends, mirror->target_prefix, &target_from, &copy.target_end);
-    if (mirror->done.after.len > 0) {
-        range_pager_start_after(&copy.source, mirror->done.after);
-        target_from = mirror__map(mirror, &ends, buf_slice(&copy.source.from));
+    prefix_range(&range_arena, mirror->target_prefix, &target_from, &copy.target_end);
+    if (mirror->position.copied_to.len > 0) {
+        range_pager_start_after(&copy.source, mirror->position.copied_to);
+        target_from = mirror__target_key(mirror, &range_arena, buf_slice(&copy.source.from));
     }
     buf_append_slice(&copy.target_from, target_from);
     while (copy.source.has_more && code == CTL_OK) {
@@ -251,12 +271,12 @@ static int copy_all(struct mirror *mirror)
         code = mirror__flush(mirror);
     }
     if (code == CTL_OK) {
-        mirror->done.after = SLICE_EMPTY;
+        mirror->position.copied_to = SLICE_EMPTY;
         code = mirror__write_checkpoint(mirror);
     }
     range_pager_fini(&copy.source);
     buf_fini(&copy.target_from);
-    arena_fini(&ends);
+    arena_fini(&range_arena);
     arena_fini(&copy.arena);
     return code;
 }
@@ -270,7 +290,7 @@ static int read_source_position(struct mirror *mirror, struct mirror_checkpoint 
     arena_init(&arena);
     /* Any key gives the header. With a prefix, use one that the user has permission to read. */
     request.key = binary(mirror->prefix.len == 0 ? SLICE("foo") : mirror->prefix);
-    int code = range(mirror, mirror->source, &arena, &request, &reply);
+    int code = send_range(mirror, mirror->source, &arena, &request, &reply);
     if (code == CTL_OK && reply->header != NULL) {
         *out = (struct mirror_checkpoint){.cluster_id = reply->header->cluster_id,
                                           .revision = reply->header->revision};
@@ -282,13 +302,13 @@ static int read_source_position(struct mirror *mirror, struct mirror_checkpoint 
 /* ---- the changes ----------------------------------------------------------------------------- */
 
 /* The watch on the source, with the queue of responses that are not yet written to the destination. */
-struct follow {
+struct change_stream {
     struct mirror *mirror;
     struct client_watcher *watcher;
     struct timer progress;
     struct list updates;
     size_t bytes;
-    bool is_over;
+    bool has_ended;
     bool is_compacted;
     const char *error; /* in the ctl's arena */
     uint32_t status;
@@ -301,127 +321,134 @@ struct update {
     const Etcdserverpb__WatchResponse *response;
 };
 
+/* Queues a copy of a watch response, or records why the watch has ended. Encoding and decoding makes the deep copy. */
 static void on_update(struct client_watch *watch, const struct client_watch_update *update,
                       void *ctx)
 {
-    struct follow *follow = ctx;
+    struct change_stream *change_stream = ctx;
     (void)watch;
     if (update->is_end) {
-        follow->is_over = true;
-        follow->is_compacted = update->response->compact_revision != 0;
-        follow->status = update->status;
-        follow->error = arena_printf(&follow->mirror->ctl->arena, "%s", update->error);
+        change_stream->has_ended = true;
+        change_stream->is_compacted = update->response->compact_revision != 0;
+        change_stream->status = update->status;
+        change_stream->error =
+            arena_printf(&change_stream->mirror->ctl->arena, "%s", update->error);
         return;
     }
-    struct update *kept = NEW(struct update);
+    struct update *queued = NEW(struct update);
     struct errbuf why;
     void *copy = NULL;
-    arena_init(&kept->arena);
-    struct slice bytes = pb_encode_arena(update->response, &kept->arena);
-    enum err err = pb_decode_limits(&kept->arena, &etcdserverpb__watch_response__descriptor, bytes,
-                                    CLIENT_REPLY_LIMITS, &copy, &why);
+    arena_init(&queued->arena);
+    struct slice bytes = pb_encode_arena(update->response, &queued->arena);
+    enum err err = pb_decode_limits(&queued->arena, &etcdserverpb__watch_response__descriptor,
+                                    bytes, CLIENT_REPLY_LIMITS, &copy, &why);
     ASSERT(err == ERR_OK); /* the bytes were just encoded */
-    kept->response = copy;
-    kept->bytes = bytes.len;
-    follow->bytes += bytes.len;
-    list_add_tail(&follow->updates, &kept->link);
-    client_watcher_pause(follow->watcher, follow->bytes > QUEUE_BYTES_MAX);
+    queued->response = copy;
+    queued->bytes = bytes.len;
+    change_stream->bytes += bytes.len;
+    list_add_tail(&change_stream->updates, &queued->link);
+    client_watcher_pause(change_stream->watcher, change_stream->bytes > QUEUE_BYTES_MAX);
 }
 
-static void request_progress(struct timer *timer)
+static void request_watch_progress(struct timer *timer)
 {
-    struct follow *follow = CONTAINER_OF(timer, struct follow, progress);
-    client_watcher_progress(follow->watcher);
-    timer_start(follow->mirror->ctl->loop, timer,
-                env_now_mono(follow->mirror->ctl->env) + PROGRESS_NS);
+    struct change_stream *change_stream = CONTAINER_OF(timer, struct change_stream, progress);
+    client_watcher_progress(change_stream->watcher);
+    timer_start(change_stream->mirror->ctl->loop, timer,
+                env_now_mono(change_stream->mirror->ctl->env) + PROGRESS_NS);
 }
 
-static void update_free(struct follow *follow, struct update *update)
+static void update_free(struct change_stream *change_stream, struct update *update)
 {
-    follow->bytes -= update->bytes;
+    change_stream->bytes -= update->bytes;
     arena_fini(&update->arena);
     mem_free(update);
 }
 
 /* Applies a watch response. It has whole revisions in order, or no events if it is a progress notification. */
-static int apply(struct mirror *mirror, const Etcdserverpb__WatchResponse *response)
+static int apply_watch_response(struct mirror *mirror, const Etcdserverpb__WatchResponse *response)
 {
     int code = CTL_OK;
     if (is_from_other_cluster(mirror, response->header)) {
-        return refuse_source(mirror, response->header);
+        return fail_source_replaced(mirror, response->header);
     }
+    /* A progress notification advances only the checkpoint. */
     if (response->n_events == 0 && response->header != NULL &&
-        response->header->revision > mirror->done.revision) {
+        response->header->revision > mirror->position.revision) {
         code = mirror__flush(mirror);
-        mirror->done.revision = response->header->revision;
+        mirror->position.revision = response->header->revision;
         return code == CTL_OK ? mirror__write_checkpoint(mirror) : code;
     }
+    /* Add the events one revision at a time: [from, to) have the same revision. */
     for (size_t from = 0, to = 0; from < response->n_events && code == CTL_OK; from = to) {
         int64_t revision = response->events[from]->kv->mod_revision;
         while (to < response->n_events && response->events[to]->kv->mod_revision == revision) {
             to++;
         }
-        code = mirror__add(mirror, &response->events[from], to - from);
+        code = mirror__add_events(mirror, &response->events[from], to - from);
         if (code == CTL_OK) {
-            mirror->done.revision = revision;
+            mirror->position.revision = revision;
         }
     }
     return code;
 }
 
-static int apply_queued(struct follow *follow)
+static int apply_queued(struct change_stream *change_stream)
 {
     int code = CTL_OK;
-    while (!list_empty(&follow->updates) && code == CTL_OK) {
-        struct update *update = CONTAINER_OF(list_pop(&follow->updates), struct update, link);
-        code = apply(follow->mirror, update->response);
-        update_free(follow, update);
+    while (!list_empty(&change_stream->updates) && code == CTL_OK) {
+        struct update *update =
+            CONTAINER_OF(list_pop(&change_stream->updates), struct update, link);
+        code = apply_watch_response(change_stream->mirror, update->response);
+        update_free(change_stream, update);
     }
-    client_watcher_pause(follow->watcher, false);
-    return code == CTL_OK ? mirror__flush(follow->mirror) : code;
+    client_watcher_pause(change_stream->watcher, false);
+    return code == CTL_OK ? mirror__flush(change_stream->mirror) : code;
 }
 
-/* Replicates all changes after mirror->done.revision, until the watch or a write fails. */
+/* Replicates all changes after mirror->position.revision, until the watch or a write fails. */
 static int follow_changes(struct mirror *mirror)
 {
     struct ctl *ctl = mirror->ctl;
-    struct follow follow = {.mirror = mirror};
+    struct change_stream change_stream = {.mirror = mirror};
     bool has_checkpoint = mirror->checkpoint_key.len > 0;
     struct arena arena;
-    struct client_watch_options options = {.start_revision = mirror->done.revision + 1,
+    struct client_watch_options options = {.start_revision = mirror->position.revision + 1,
                                            .progress_notify = has_checkpoint,
                                            .fragment = true};
     int code = CTL_OK;
     arena_init(&arena);
-    list_init(&follow.updates);
+    list_init(&change_stream.updates);
     prefix_range(&arena, mirror->prefix, &options.key, &options.range_end);
-    /* With a checkpoint the mirror can resume, so the watch requires a leader and leaves a member that has none. */
-    follow.watcher = client_watcher_new(mirror->source, has_checkpoint);
-    struct client_watch *watch = client_watch_start(follow.watcher, &options, on_update, &follow);
-    timer_init(&follow.progress, request_progress);
+    /* With a checkpoint the mirror can resume, so the watch requires a leader, and ends on a member that has none. */
+    change_stream.watcher = client_watcher_new(mirror->source, has_checkpoint);
+    struct client_watch *watch =
+        client_watch_start(change_stream.watcher, &options, on_update, &change_stream);
+    timer_init(&change_stream.progress, request_watch_progress);
     if (has_checkpoint) {
-        timer_start(ctl->loop, &follow.progress, env_now_mono(ctl->env) + PROGRESS_NS);
+        timer_start(ctl->loop, &change_stream.progress, env_now_mono(ctl->env) + PROGRESS_NS);
     }
-    while (code == CTL_OK && (!follow.is_over || !list_empty(&follow.updates))) {
-        if (list_empty(&follow.updates)) {
+    while (code == CTL_OK && (!change_stream.has_ended || !list_empty(&change_stream.updates))) {
+        if (list_empty(&change_stream.updates)) {
             loop_turn(ctl->loop, true);
         } else {
-            code = apply_queued(&follow);
+            code = apply_queued(&change_stream);
         }
     }
-    if (code == CTL_OK && has_checkpoint && follow.is_compacted) {
+    if (code == CTL_OK && has_checkpoint && change_stream.is_compacted) {
         mirror->must_copy = true;
         code = MIRROR_AGAIN;
     } else if (code == CTL_OK) {
         const struct ctl_rpc rpc = {
-            .method = METHOD_WATCH, .status = follow.status, .error = follow.error};
-        code = mirror__failed(mirror, &rpc);
+            .method = METHOD_WATCH, .status = change_stream.status, .error = change_stream.error};
+        code = mirror__handle_failure(mirror, &rpc);
     }
-    timer_stop(ctl->loop, &follow.progress);
+    timer_stop(ctl->loop, &change_stream.progress);
     client_watch_free(&watch);
-    client_watcher_free(&follow.watcher);
-    while (!list_empty(&follow.updates)) {
-        update_free(&follow, CONTAINER_OF(list_pop(&follow.updates), struct update, link));
+    client_watcher_free(&change_stream.watcher);
+    while (!list_empty(&change_stream.updates)) {
+        update_free(&change_stream,
+                    CONTAINER_OF(list_pop(&change_stream.updates), struct update, link));
     }
     arena_fini(&arena);
     return code;
@@ -430,20 +457,20 @@ static int follow_changes(struct mirror *mirror)
 /* ---- where to begin -------------------------------------------------------------------------- */
 
 /* Copies one key again, because its lease expired in the destination while no mirror was running. */
-static int copy_key(struct mirror *mirror, struct slice key)
+static int recopy_key(struct mirror *mirror, struct slice key)
 {
     struct arena arena;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const Etcdserverpb__RangeResponse *reply = NULL;
     request.key = binary(key);
-    request.revision = mirror->done.revision;
+    request.revision = mirror->position.revision;
     arena_init(&arena);
-    int code = range(mirror, mirror->source, &arena, &request, &reply);
+    int code = send_range(mirror, mirror->source, &arena, &request, &reply);
     if (code == CTL_OK && reply->n_kvs == 1) {
         Mvccpb__Event event = MVCCPB__EVENT__INIT;
         Mvccpb__Event *events[] = {&event};
         event.kv = reply->kvs[0];
-        code = mirror__add(mirror, events, 1);
+        code = mirror__add_events(mirror, events, 1);
     }
     arena_fini(&arena);
     return code;
@@ -453,45 +480,46 @@ static int copy_key(struct mirror *mirror, struct slice key)
 static int mirror_from(struct mirror *mirror, int64_t start_revision, struct arena *arena)
 {
     struct ctl *ctl = mirror->ctl;
-    struct mirror_checkpoint now = {0};
+    struct mirror_checkpoint source_now = {0};
     bool has_checkpoint = false;
     bool must_copy = true;
     int code = CTL_OK;
     if (mirror->checkpoint_key.len > 0) {
-        code = mirror__load(mirror, arena, &has_checkpoint);
+        code = mirror__load_checkpoint(mirror, arena, &has_checkpoint);
     }
     if (code == CTL_OK) {
-        code = read_source_position(mirror, &now);
+        code = read_source_position(mirror, &source_now);
     }
     if (code != CTL_OK) {
         return code;
     }
-    if (has_checkpoint &&
-        (now.cluster_id != mirror->done.cluster_id || now.revision < mirror->done.revision)) {
+    if (has_checkpoint && (source_now.cluster_id != mirror->position.cluster_id ||
+                           source_now.revision < mirror->position.revision)) {
         Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
-        header.cluster_id = now.cluster_id;
-        header.revision = now.revision;
-        return refuse_source(mirror, &header);
+        header.cluster_id = source_now.cluster_id;
+        header.revision = source_now.revision;
+        return fail_source_replaced(mirror, &header);
     }
     if (has_checkpoint && !mirror->must_copy) {
-        must_copy = mirror->done.after.len > 0;
+        must_copy = mirror->position.copied_to.len > 0;
     } else if (has_checkpoint) {
         LOG_WARN(&ctl->log,
                  "the source cluster has compacted the revisions after the mirror's checkpoint; "
                  "copying all keys again",
-                 log_i64("checkpoint-revision", mirror->done.revision),
-                 log_i64("source-revision", now.revision), log_bool("prune", mirror->prunes));
-        mirror->done = now;
+                 log_i64("checkpoint-revision", mirror->position.revision),
+                 log_i64("source-revision", source_now.revision),
+                 log_bool("prune", mirror->prunes));
+        mirror->position = source_now;
     } else if (start_revision > 1) {
         must_copy = false;
-        mirror->done = now;
-        mirror->done.revision = start_revision - 1;
+        mirror->position = source_now;
+        mirror->position.revision = start_revision - 1;
     } else {
-        mirror->done = now;
+        mirror->position = source_now;
     }
     mirror->must_copy = false;
     if (has_checkpoint && !must_copy && mirror->leases != NULL) {
-        code = mirror_leases_resume(mirror->leases, copy_key);
+        code = mirror_leases_resume(mirror->leases, recopy_key);
         code = code == CTL_OK ? mirror__flush(mirror) : code;
     }
     if (code == CTL_OK && must_copy) {
@@ -507,11 +535,12 @@ struct report {
     struct mirror *mirror;
 };
 
+/* Prints the number of keys written, every REPORT_NS. */
 static void report(struct timer *timer)
 {
     struct report *report = CONTAINER_OF(timer, struct report, timer);
     struct ctl *ctl = report->mirror->ctl;
-    buf_printf(&ctl->out, "%lld\n", (long long)report->mirror->total);
+    buf_printf(&ctl->out, "%lld\n", (long long)report->mirror->keys_written);
     ctl__flush(ctl);
     timer_start(ctl->loop, timer, env_now_mono(ctl->env) + REPORT_NS);
 }
@@ -543,7 +572,7 @@ static int connect_target(struct ctl *ctl, const struct command_call *call, stru
     return code;
 }
 
-static int run(struct mirror *mirror, const struct command_call *call)
+static int mirror_with_retries(struct mirror *mirror, const struct command_call *call)
 {
     struct ctl *ctl = mirror->ctl;
     struct report reporting = {.mirror = mirror};
@@ -557,7 +586,7 @@ static int run(struct mirror *mirror, const struct command_call *call)
         struct arena arena;
         arena_init(&arena);
         code = mirror_from(mirror, pflag_i64(call->flags, "rev"), &arena);
-        mirror__discard(mirror);
+        mirror__discard_pending(mirror);
         arena_fini(&arena);
         if (code < 0) {
             ctl__sleep(ctl, RETRY_NS);
@@ -602,10 +631,10 @@ static int make_mirror_run(const struct command_call *call)
         mirror.target_prefix = keeps_prefix ? mirror.prefix : slice_str(target_prefix);
         mirror.source = ctl->client;
         /* The checkpoint takes one operation of each transaction. 0 means no limit, as in upstream etcdctl. */
-        bool makes_room = mirror.checkpoint_key.len > 0 && ops_max > 1;
-        mirror.ops_max = ops_max == 0 ? SIZE_MAX : (size_t)ops_max - makes_room;
+        bool reserves_checkpoint_op = mirror.checkpoint_key.len > 0 && ops_max > 1;
+        mirror.ops_max = ops_max == 0 ? SIZE_MAX : (size_t)ops_max - reserves_checkpoint_op;
         arena_init(&mirror.arena);
-        code = run(&mirror, call);
+        code = mirror_with_retries(&mirror, call);
         mirror__target_fini(&mirror);
     }
     client_free(&mirror.target);

@@ -3,7 +3,9 @@
  * When the first key of a lease is written, the destination gets a lease with the same ID and TTL. The mirror renews it
  * for as long as the source has the lease, and also while the source is unreachable, so that the copy survives an
  * outage of the source. Once the mirror stops, the lease expires after its TTL, unless its owner renews it in the
- * destination. */
+ * destination.
+ *
+ * Every POLL_NS the source's leases are listed, and those that are gone are no longer renewed. */
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "base/digest.h"
@@ -12,22 +14,23 @@
 
 #define POLL_NS (5 * NS_PER_SEC)
 
-struct held {
+/* A lease that is being renewed in the destination. */
+struct mirrored_lease {
     struct map_node node;
     struct list link;
     int64_t id;
-    struct client_keep *keep;
-    bool is_listed; /* the source had it at the last poll */
-    bool is_lost;   /* renewal in the destination has failed */
+    struct client_keep *keep_alive;
+    bool is_in_source;       /* the source had it at the last poll */
+    bool has_renewal_failed; /* renewal in the destination has failed */
 };
 
 struct mirror_leases {
     struct mirror *mirror;
-    struct client_keeper *keeper;
-    struct map ids;
+    struct client_keeper *keeper; /* sends the keep-alives to the destination */
+    struct map ids;               /* struct mirrored_lease by ID */
     struct list all;
     struct timer poll;
-    struct client_rpc *rpc;
+    struct client_rpc *rpc; /* the poll in flight, or NULL */
 };
 
 static uint64_t id_hash(int64_t id)
@@ -37,21 +40,21 @@ static uint64_t id_hash(int64_t id)
 
 static bool id_eq(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct held, node)->id == *(const int64_t *)key;
+    return CONTAINER_OF_CONST(node, struct mirrored_lease, node)->id == *(const int64_t *)key;
 }
 
-static struct held *find(const struct mirror_leases *leases, int64_t id)
+static struct mirrored_lease *find_lease(const struct mirror_leases *leases, int64_t id)
 {
     struct map_node *node = map_find(&leases->ids, id_hash(id), id_eq, &id);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct held, node);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct mirrored_lease, node);
 }
 
-static void drop(struct mirror_leases *leases, struct held *held)
+static void stop_renewing(struct mirror_leases *leases, struct mirrored_lease *mirrored)
 {
-    client_keep_free(&held->keep);
-    map_remove(&leases->ids, &held->node);
-    list_del(&held->link);
-    mem_free(held);
+    client_keep_free(&mirrored->keep_alive);
+    map_remove(&leases->ids, &mirrored->node);
+    list_del(&mirrored->link);
+    mem_free(mirrored);
 }
 
 /* ---- polling the source ---------------------------------------------------------------------- */
@@ -67,16 +70,16 @@ static void on_lease_list(void *ctx, const struct client_result *result, void *r
         return;
     }
     for (size_t i = 0; i < list->n_leases; i++) {
-        struct held *held = find(leases, list->leases[i]->id);
-        if (held != NULL) {
-            held->is_listed = true;
+        struct mirrored_lease *mirrored = find_lease(leases, list->leases[i]->id);
+        if (mirrored != NULL) {
+            mirrored->is_in_source = true;
         }
     }
     for (struct list *node = leases->all.next; node != &leases->all;) {
-        struct held *held = CONTAINER_OF(node, struct held, link);
+        struct mirrored_lease *mirrored = CONTAINER_OF(node, struct mirrored_lease, link);
         node = node->next;
-        if (!held->is_listed) {
-            drop(leases, held);
+        if (!mirrored->is_in_source) {
+            stop_renewing(leases, mirrored);
         }
     }
 }
@@ -85,9 +88,10 @@ static void poll_source(struct timer *timer)
 {
     struct mirror_leases *leases = CONTAINER_OF(timer, struct mirror_leases, poll);
     Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
-    /* Leases that are added while the request is in flight count as listed. */
+    /* Clear the marks; on_lease_list() sets them again. Leases that are added while the request is in flight start
+     * marked, so they are kept. */
     for (struct list *node = leases->all.next; node != &leases->all; node = node->next) {
-        CONTAINER_OF(node, struct held, link)->is_listed = false;
+        CONTAINER_OF(node, struct mirrored_lease, link)->is_in_source = false;
     }
     leases->rpc = client_rpc_start(leases->mirror->source, METHOD_LEASE_LIST, &request, UINT64_MAX,
                                    on_lease_list, leases);
@@ -95,22 +99,23 @@ static void poll_source(struct timer *timer)
 
 /* ---- granting and renewing ------------------------------------------------------------------- */
 
-static void on_keep_alive(struct client_keep *keep, int64_t ttl_s, const char *error, void *ctx)
+static void on_keep_alive(struct client_keep *keep_alive, int64_t ttl_s, const char *error,
+                          void *ctx)
 {
-    struct held *held = ctx;
-    (void)keep;
+    struct mirrored_lease *mirrored = ctx;
+    (void)keep_alive;
     (void)ttl_s;
-    held->is_lost = held->is_lost || error[0] != 0;
+    mirrored->has_renewal_failed = mirrored->has_renewal_failed || error[0] != 0;
 }
 
-static void hold(struct mirror_leases *leases, int64_t id, int64_t ttl_s)
+static void start_renewing(struct mirror_leases *leases, int64_t id, int64_t ttl_s)
 {
-    struct held *held = NEW(struct held);
-    held->id = id;
-    held->is_listed = true;
-    list_add_tail(&leases->all, &held->link);
-    map_insert(&leases->ids, &held->node, id_hash(id));
-    held->keep = client_keep_start(leases->keeper, id, ttl_s, on_keep_alive, held);
+    struct mirrored_lease *mirrored = NEW(struct mirrored_lease);
+    mirrored->id = id;
+    mirrored->is_in_source = true;
+    list_add_tail(&leases->all, &mirrored->link);
+    map_insert(&leases->ids, &mirrored->node, id_hash(id));
+    mirrored->keep_alive = client_keep_start(leases->keeper, id, ttl_s, on_keep_alive, mirrored);
 }
 
 /* Reads a lease from the source. *out is NULL if the lease has expired or was revoked. */
@@ -123,7 +128,7 @@ static int read_source_lease(struct mirror_leases *leases, struct arena *arena, 
     request.keys = wants_keys;
     *out = NULL;
     if (!mirror__call(leases->mirror, leases->mirror->source, arena, &rpc)) {
-        return rpc.status == GRPC_NOT_FOUND ? CTL_OK : mirror__failed(leases->mirror, &rpc);
+        return rpc.status == GRPC_NOT_FOUND ? CTL_OK : mirror__handle_failure(leases->mirror, &rpc);
     }
     const Etcdserverpb__LeaseTimeToLiveResponse *reply = rpc.reply;
     *out = reply->ttl > 0 ? reply : NULL;
@@ -131,8 +136,8 @@ static int read_source_lease(struct mirror_leases *leases, struct arena *arena, 
 }
 
 /* Grants the lease in the destination, and starts renewing it. *is_new_out is false if it already existed there. */
-static int grant(struct mirror_leases *leases, struct arena *arena, int64_t id, int64_t ttl_s,
-                 bool *is_new_out)
+static int grant_and_renew(struct mirror_leases *leases, struct arena *arena, int64_t id,
+                           int64_t ttl_s, bool *is_new_out)
 {
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     struct ctl_rpc rpc = {.method = METHOD_LEASE_GRANT, .request = &request};
@@ -140,21 +145,21 @@ static int grant(struct mirror_leases *leases, struct arena *arena, int64_t id, 
     request.ttl = ttl_s;
     *is_new_out = mirror__call(leases->mirror, leases->mirror->target, arena, &rpc);
     if (!*is_new_out && rpc.status != GRPC_FAILED_PRECONDITION) { /* lease exists */
-        return mirror__failed(leases->mirror, &rpc);
+        return mirror__handle_failure(leases->mirror, &rpc);
     }
-    hold(leases, id, ttl_s);
+    start_renewing(leases, id, ttl_s);
     return CTL_OK;
 }
 
-int mirror_leases_hold(struct mirror_leases *leases, int64_t id, int64_t *id_out)
+int mirror_leases_ensure(struct mirror_leases *leases, int64_t id, int64_t *id_out)
 {
-    struct held *held = find(leases, id);
+    struct mirrored_lease *mirrored = find_lease(leases, id);
     *id_out = id;
-    if (id == 0 || (held != NULL && !held->is_lost)) {
+    if (id == 0 || (mirrored != NULL && !mirrored->has_renewal_failed)) {
         return CTL_OK;
     }
-    if (held != NULL) {
-        drop(leases, held);
+    if (mirrored != NULL) {
+        stop_renewing(leases, mirrored);
     }
     struct arena arena;
     const Etcdserverpb__LeaseTimeToLiveResponse *lease = NULL;
@@ -164,16 +169,16 @@ int mirror_leases_hold(struct mirror_leases *leases, int64_t id, int64_t *id_out
     if (lease == NULL) {
         *id_out = 0; /* the deletion of its keys will follow */
     } else {
-        code = grant(leases, &arena, id, lease->grantedttl, &is_new);
+        code = grant_and_renew(leases, &arena, id, lease->grantedttl, &is_new);
     }
     arena_fini(&arena);
     return code;
 }
 
-void mirror_leases_forget(struct mirror_leases *leases)
+void mirror_leases_stop_renewing(struct mirror_leases *leases)
 {
     while (!list_empty(&leases->all)) {
-        drop(leases, CONTAINER_OF(leases->all.next, struct held, link));
+        stop_renewing(leases, CONTAINER_OF(leases->all.next, struct mirrored_lease, link));
     }
 }
 
@@ -184,15 +189,16 @@ static int resume_lease(struct mirror_leases *leases, struct arena *arena, int64
 {
     const Etcdserverpb__LeaseTimeToLiveResponse *lease = NULL;
     bool is_new = false;
-    bool is_ours = false;
+    bool has_mirrored_key = false;
     int code = read_source_lease(leases, arena, id, true, &lease);
     for (size_t i = 0; lease != NULL && i < lease->n_keys; i++) {
-        is_ours = is_ours || slice_starts(pb_bytes(lease->keys[i]), leases->mirror->prefix);
+        has_mirrored_key =
+            has_mirrored_key || slice_starts(pb_bytes(lease->keys[i]), leases->mirror->prefix);
     }
-    if (!is_ours || find(leases, id) != NULL) {
+    if (!has_mirrored_key || find_lease(leases, id) != NULL) {
         return code;
     }
-    code = grant(leases, arena, id, lease->grantedttl, &is_new);
+    code = grant_and_renew(leases, arena, id, lease->grantedttl, &is_new);
     for (size_t i = 0; is_new && i < lease->n_keys && code == CTL_OK; i++) {
         if (slice_starts(pb_bytes(lease->keys[i]), leases->mirror->prefix)) {
             code = copy(leases->mirror, pb_bytes(lease->keys[i]));
@@ -212,7 +218,7 @@ int mirror_leases_resume(struct mirror_leases *leases,
     arena_init(&list_arena);
     arena_init(&arena);
     if (!mirror__call(leases->mirror, leases->mirror->source, &list_arena, &rpc)) {
-        code = mirror__failed(leases->mirror, &rpc);
+        code = mirror__handle_failure(leases->mirror, &rpc);
     } else {
         const Etcdserverpb__LeaseLeasesResponse *list = rpc.reply;
         for (size_t i = 0; i < list->n_leases && code == CTL_OK; i++) {
@@ -242,7 +248,7 @@ void mirror_leases_free(struct mirror_leases **leases)
     if (*leases == NULL) {
         return;
     }
-    mirror_leases_forget(*leases);
+    mirror_leases_stop_renewing(*leases);
     client_rpc_forget(&(*leases)->rpc);
     timer_stop((*leases)->mirror->ctl->loop, &(*leases)->poll);
     client_keeper_free(&(*leases)->keeper);

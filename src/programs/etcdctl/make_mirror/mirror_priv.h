@@ -25,7 +25,7 @@ struct mirror_checkpoint {
     uint64_t cluster_id; /* the source's */
     int64_t revision;    /* the destination has all changes up to it */
     /* The last key copied by an unfinished full copy at `revision`; otherwise empty. */
-    struct slice after;
+    struct slice copied_to;
 };
 
 struct mirror_leases;
@@ -39,13 +39,13 @@ struct mirror {
     size_t ops_max;             /* in one transaction; SIZE_MAX: no limit */
     bool prunes;
     bool has_skipped_rule;
-    struct slice checkpoint_key;   /* empty: none */
-    struct mirror_leases *leases;  /* NULL without --leases */
-    struct mirror_checkpoint done; /* the checkpoint that the next transaction writes */
-    struct buf after;              /* owns the bytes of done.after during a copy */
-    int64_t checkpoint_mod;        /* mod_revision of the checkpoint key; 0: absent */
-    bool must_copy;                /* the changes since the checkpoint are compacted */
-    int64_t total;                 /* keys written or deleted */
+    struct slice checkpoint_key;       /* empty: none */
+    struct mirror_leases *leases;      /* NULL without --leases */
+    struct mirror_checkpoint position; /* the checkpoint that the next transaction writes */
+    struct buf copied_to;              /* owns the bytes of position.copied_to during a copy */
+    int64_t checkpoint_mod_revision;   /* mod_revision of the checkpoint key; 0: absent */
+    bool must_copy;                    /* the changes since the checkpoint are compacted */
+    int64_t keys_written;              /* keys written or deleted */
     /* The pending transaction. */
     struct arena arena;
     Etcdserverpb__RequestOp **ops;
@@ -59,29 +59,29 @@ bool mirror__call(struct mirror *mirror, struct client *client, struct arena *ar
                   struct ctl_rpc *rpc);
 /* Handles a failed call. Returns MIRROR_AGAIN if a retry may help, and otherwise prints the error and returns its
  * code. */
-int mirror__failed(struct mirror *mirror, const struct ctl_rpc *rpc);
+int mirror__handle_failure(struct mirror *mirror, const struct ctl_rpc *rpc);
 
 /* ---- the destination ------------------------------------------------------------------------- */
 
-/* Reads the checkpoint into mirror->done, whose bytes live in `arena`. *found_out is false if there is none. A
+/* Reads the checkpoint into mirror->position, whose bytes live in `arena`. *found_out is false if there is none. A
  * checkpoint of other prefixes is an error. */
-int mirror__load(struct mirror *mirror, struct arena *arena, bool *found_out);
+int mirror__load_checkpoint(struct mirror *mirror, struct arena *arena, bool *found_out);
 /* Returns the destination's name for a key of the source. */
-struct slice mirror__map(const struct mirror *mirror, struct arena *arena, struct slice key);
+struct slice mirror__target_key(const struct mirror *mirror, struct arena *arena, struct slice key);
 /* Adds changes of one revision of the source, which become one transaction if they fit. Changes of
  * several revisions share a transaction when no key is in two of them. The keys and values are
  * copied. */
-int mirror__add(struct mirror *mirror, Mvccpb__Event *const *events, size_t count);
+int mirror__add_events(struct mirror *mirror, Mvccpb__Event *const *events, size_t count);
 /* Adds the deletion of a key, given by its name in the destination. */
-int mirror__delete(struct mirror *mirror, struct slice key);
+int mirror__add_delete(struct mirror *mirror, struct slice key);
 /* Records that a full copy has added the source's keys up to and including `key`. */
-void mirror__copied_to(struct mirror *mirror, struct slice key);
+void mirror__set_copied_to(struct mirror *mirror, struct slice key);
 /* Sends the pending transaction, if it has any operations. */
 int mirror__flush(struct mirror *mirror);
 /* Writes only the checkpoint, if there is one. No operations may be pending. */
 int mirror__write_checkpoint(struct mirror *mirror);
 /* Discards the pending operations. */
-void mirror__discard(struct mirror *mirror);
+void mirror__discard_pending(struct mirror *mirror);
 void mirror__target_fini(struct mirror *mirror);
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -89,12 +89,12 @@ void mirror__target_fini(struct mirror *mirror);
 struct mirror_leases *mirror_leases_new(struct mirror *mirror);
 void mirror_leases_free(struct mirror_leases **leases); /* call it before freeing the clients */
 /* Ensures that the destination has the lease. *id_out is its ID, or 0 if the source no longer has it. */
-int mirror_leases_hold(struct mirror_leases *leases, int64_t id, int64_t *id_out);
+int mirror_leases_ensure(struct mirror_leases *leases, int64_t id, int64_t *id_out);
 /* After a restart, resumes renewing the destination's leases. Calls copy() for each key whose lease has expired in the
  * destination but not in the source. */
 int mirror_leases_resume(struct mirror_leases *leases,
                          int (*copy)(struct mirror *mirror, struct slice key));
-/* Stops renewing all leases, after the destination has lost one. mirror_leases_hold() then grants each again. */
-void mirror_leases_forget(struct mirror_leases *leases);
+/* Stops renewing all leases, after the destination has lost one. mirror_leases_ensure() then grants each again. */
+void mirror_leases_stop_renewing(struct mirror_leases *leases);
 
 #endif

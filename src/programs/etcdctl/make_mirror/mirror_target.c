@@ -5,7 +5,12 @@
  *   else get checkpoint
  *
  * If the guard fails, the returned checkpoint shows whether an earlier attempt of the same transaction was applied, or
- * another mirror has written it. */
+ * another mirror has written it.
+ *
+ * Changes collect in the pending transaction (mirror->ops) until it is full or flushed. The checkpoint is JSON, with
+ * the prefixes and the key in base64:
+ *
+ *   {"cluster_id":"hex","revision":7,"prefix":"...","dest_prefix":"...","copied_to":"..."} */
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "base/digest.h"
@@ -25,7 +30,7 @@ static ProtobufCBinaryData binary(struct slice bytes)
     return (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)bytes.data, .len = bytes.len};
 }
 
-static struct slice copied(struct arena *arena, struct slice bytes)
+static struct slice arena_copy(struct arena *arena, struct slice bytes)
 {
     return slice_of(arena_dup(arena, bytes.data, bytes.len), bytes.len);
 }
@@ -47,7 +52,7 @@ static bool is_transient(uint32_t status)
            status == GRPC_CANCELED || status == GRPC_RESOURCE_EXHAUSTED || status == GRPC_ABORTED;
 }
 
-int mirror__failed(struct mirror *mirror, const struct ctl_rpc *rpc)
+int mirror__handle_failure(struct mirror *mirror, const struct ctl_rpc *rpc)
 {
     if (mirror->checkpoint_key.len > 0 && is_transient(rpc->status)) {
         LOG_WARN(&mirror->ctl->log, "mirroring is stalled; retrying",
@@ -59,7 +64,7 @@ int mirror__failed(struct mirror *mirror, const struct ctl_rpc *rpc)
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
 
-static void base64_member(struct buf *out, const char *name, struct slice value)
+static void append_base64_field(struct buf *out, const char *name, struct slice value)
 {
     buf_printf(out, ",\"%s\":\"", name);
     base64_encode(value, out);
@@ -69,28 +74,29 @@ static void base64_member(struct buf *out, const char *name, struct slice value)
 static void checkpoint_format(const struct mirror *mirror, struct buf *out)
 {
     buf_printf(out, "{\"cluster_id\":\"%llx\",\"revision\":%lld",
-               (unsigned long long)mirror->done.cluster_id, (long long)mirror->done.revision);
-    base64_member(out, "prefix", mirror->prefix);
-    base64_member(out, "dest_prefix", mirror->target_prefix);
-    if (mirror->done.after.len > 0) {
-        base64_member(out, "copied_to", mirror->done.after);
+               (unsigned long long)mirror->position.cluster_id,
+               (long long)mirror->position.revision);
+    append_base64_field(out, "prefix", mirror->prefix);
+    append_base64_field(out, "dest_prefix", mirror->target_prefix);
+    if (mirror->position.copied_to.len > 0) {
+        append_base64_field(out, "copied_to", mirror->position.copied_to);
     }
     buf_append_byte(out, '}');
 }
 
-static bool base64_get(const struct json *json, const char *name, struct arena *arena,
-                       struct slice *out)
+static bool read_base64_field(const struct json *json, const char *name, struct arena *arena,
+                              struct slice *out)
 {
     struct buf bytes = {0};
     bool is_good =
         base64_decode(json_string_or(json_get(json, name), SLICE_EMPTY), &bytes) == ERR_OK;
-    *out = copied(arena, buf_slice(&bytes));
+    *out = arena_copy(arena, buf_slice(&bytes));
     buf_fini(&bytes);
     return is_good;
 }
 
 static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct slice text,
-                            struct mirror_checkpoint *done)
+                            struct mirror_checkpoint *position)
 {
     struct json *json = NULL;
     struct errbuf why;
@@ -99,11 +105,11 @@ static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct s
     uint64_t revision = 0;
     if (json_parse(arena, text, &json, &why) != ERR_OK ||
         slice_hex_to_u64(json_string_or(json_get(json, "cluster_id"), SLICE_EMPTY),
-                         &done->cluster_id) != ERR_OK ||
+                         &position->cluster_id) != ERR_OK ||
         json_to_u64(json_get(json, "revision"), &revision) != ERR_OK || revision > INT64_MAX ||
-        !base64_get(json, "prefix", arena, &prefix) ||
-        !base64_get(json, "dest_prefix", arena, &target_prefix) ||
-        !base64_get(json, "copied_to", arena, &done->after)) {
+        !read_base64_field(json, "prefix", arena, &prefix) ||
+        !read_base64_field(json, "dest_prefix", arena, &target_prefix) ||
+        !read_base64_field(json, "copied_to", arena, &position->copied_to)) {
         return ctl__fail(mirror->ctl, CTL_ERROR,
                          "cannot resume mirroring: the checkpoint key \"%.*s\" on the destination "
                          "cluster has an invalid value",
@@ -119,33 +125,33 @@ static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct s
             (int)prefix.len, (const char *)prefix.data, (int)target_prefix.len,
             (const char *)target_prefix.data);
     }
-    done->revision = (int64_t)revision;
+    position->revision = (int64_t)revision;
     return CTL_OK;
 }
 
-int mirror__load(struct mirror *mirror, struct arena *arena, bool *found_out)
+int mirror__load_checkpoint(struct mirror *mirror, struct arena *arena, bool *found_out)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = binary(mirror->checkpoint_key);
     struct ctl_rpc rpc = {.method = METHOD_RANGE, .request = &request};
-    mirror->done = (struct mirror_checkpoint){0};
-    mirror->checkpoint_mod = 0;
+    mirror->position = (struct mirror_checkpoint){0};
+    mirror->checkpoint_mod_revision = 0;
     *found_out = false;
     if (!mirror__call(mirror, mirror->target, arena, &rpc)) {
-        return mirror__failed(mirror, &rpc);
+        return mirror__handle_failure(mirror, &rpc);
     }
     const Etcdserverpb__RangeResponse *reply = rpc.reply;
     if (reply->n_kvs == 0) {
         return CTL_OK;
     }
     *found_out = true;
-    mirror->checkpoint_mod = reply->kvs[0]->mod_revision;
-    return checkpoint_parse(mirror, arena, pb_bytes(reply->kvs[0]->value), &mirror->done);
+    mirror->checkpoint_mod_revision = reply->kvs[0]->mod_revision;
+    return checkpoint_parse(mirror, arena, pb_bytes(reply->kvs[0]->value), &mirror->position);
 }
 
 /* ---- transactions ---------------------------------------------------------------------------- */
 
-struct slice mirror__map(const struct mirror *mirror, struct arena *arena, struct slice key)
+struct slice mirror__target_key(const struct mirror *mirror, struct arena *arena, struct slice key)
 {
     struct slice rest = slice_skip(key, mirror->prefix.len);
     size_t len = mirror->target_prefix.len + rest.len;
@@ -200,14 +206,14 @@ static void add_delete(struct mirror *mirror, struct slice key)
     add_op(mirror, op, key.len);
 }
 
-void mirror__copied_to(struct mirror *mirror, struct slice key)
+void mirror__set_copied_to(struct mirror *mirror, struct slice key)
 {
-    buf_reset(&mirror->after);
-    buf_append_slice(&mirror->after, key);
-    mirror->done.after = buf_slice(&mirror->after);
+    buf_reset(&mirror->copied_to);
+    buf_append_slice(&mirror->copied_to, key);
+    mirror->position.copied_to = buf_slice(&mirror->copied_to);
 }
 
-void mirror__discard(struct mirror *mirror)
+void mirror__discard_pending(struct mirror *mirror)
 {
     mirror->op_count = 0;
     mirror->bytes = 0;
@@ -217,18 +223,19 @@ void mirror__discard(struct mirror *mirror)
 /* Handles a failed guard on the checkpoint. Either an earlier attempt of this transaction was applied, or another
  * mirror of the same source was faster. Any other change of the key is an error. */
 static int handle_checkpoint_conflict(struct mirror *mirror, struct arena *arena,
-                                      const Etcdserverpb__TxnResponse *reply, struct slice ours)
+                                      const Etcdserverpb__TxnResponse *reply,
+                                      struct slice sent_checkpoint)
 {
     const Etcdserverpb__RangeResponse *stored =
         reply->n_responses == 1 ? reply->responses[0]->response_range : NULL;
     if (stored != NULL && stored->n_kvs == 1) {
         struct mirror_checkpoint other;
-        mirror->checkpoint_mod = stored->kvs[0]->mod_revision;
-        if (slice_eq(pb_bytes(stored->kvs[0]->value), ours)) {
+        mirror->checkpoint_mod_revision = stored->kvs[0]->mod_revision;
+        if (slice_eq(pb_bytes(stored->kvs[0]->value), sent_checkpoint)) {
             return CTL_OK;
         }
         int code = checkpoint_parse(mirror, arena, pb_bytes(stored->kvs[0]->value), &other);
-        if (code != CTL_OK || other.cluster_id == mirror->done.cluster_id) {
+        if (code != CTL_OK || other.cluster_id == mirror->position.cluster_id) {
             return code == CTL_OK ? MIRROR_RELOAD : code;
         }
     }
@@ -241,16 +248,16 @@ static int handle_checkpoint_conflict(struct mirror *mirror, struct arena *arena
                          : "deleted");
 }
 
-/* Sends the pending transaction once. Returns CTL_OK if it is applied. *no_lease_out is true if the destination lacks
- * one of its leases. */
-static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
+/* Sends the pending transaction once. Returns CTL_OK if it is applied. *is_lease_missing_out is true if the
+ * destination lacks one of its leases. */
+static int send_txn_once(struct mirror *mirror, struct arena *arena, bool *is_lease_missing_out)
 {
     Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
     Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
     Etcdserverpb__Compare *compares[] = {&compare};
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    Etcdserverpb__RequestOp otherwise = ETCDSERVERPB__REQUEST_OP__INIT;
-    Etcdserverpb__RequestOp *failure[] = {&otherwise};
+    Etcdserverpb__RequestOp get_checkpoint = ETCDSERVERPB__REQUEST_OP__INIT;
+    Etcdserverpb__RequestOp *failure[] = {&get_checkpoint};
     struct buf checkpoint = {0};
     size_t count = mirror->op_count;
     bool has_checkpoint = mirror->checkpoint_key.len > 0;
@@ -260,10 +267,10 @@ static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
         compare.key = binary(mirror->checkpoint_key);
         compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
         compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
-        compare.mod_revision = mirror->checkpoint_mod;
+        compare.mod_revision = mirror->checkpoint_mod_revision;
         range.key = binary(mirror->checkpoint_key);
-        otherwise.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
-        otherwise.request_range = &range;
+        get_checkpoint.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+        get_checkpoint.request_range = &range;
         request.compare = compares;
         request.n_compare = 1;
         request.failure = failure;
@@ -274,15 +281,17 @@ static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
     struct ctl_rpc rpc = {
         .method = METHOD_TXN, .request = &request, .is_idempotent = has_checkpoint};
     bool is_ok = mirror__call(mirror, mirror->target, arena, &rpc);
+    /* Remove the checkpoint's put again, because each attempt adds its own. */
     mirror->op_count = count;
     const Etcdserverpb__TxnResponse *reply = rpc.reply;
     int code = CTL_OK;
-    *no_lease_out = !is_ok && rpc.status == GRPC_NOT_FOUND;
+    *is_lease_missing_out = !is_ok && rpc.status == GRPC_NOT_FOUND;
     if (!is_ok) {
-        code =
-            *no_lease_out && mirror->leases != NULL ? MIRROR_AGAIN : mirror__failed(mirror, &rpc);
+        code = *is_lease_missing_out && mirror->leases != NULL
+                   ? MIRROR_AGAIN
+                   : mirror__handle_failure(mirror, &rpc);
     } else if (!has_checkpoint || reply->succeeded) {
-        mirror->checkpoint_mod = reply->header == NULL ? 0 : reply->header->revision;
+        mirror->checkpoint_mod_revision = reply->header == NULL ? 0 : reply->header->revision;
     } else {
         code = handle_checkpoint_conflict(mirror, arena, reply, buf_slice(&checkpoint));
     }
@@ -290,14 +299,14 @@ static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
     return code;
 }
 
-/* Grants the leases of the transaction again. */
+/* Grants the leases of the pending puts again, after the destination has lost one of them. */
 static int regrant_leases(struct mirror *mirror)
 {
-    mirror_leases_forget(mirror->leases);
+    mirror_leases_stop_renewing(mirror->leases);
     for (size_t i = 0; i < mirror->op_count; i++) {
         if (mirror->ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
             Etcdserverpb__PutRequest *put = mirror->ops[i]->request_put;
-            int code = mirror_leases_hold(mirror->leases, put->lease, &put->lease);
+            int code = mirror_leases_ensure(mirror->leases, put->lease, &put->lease);
             if (code != CTL_OK) {
                 return code;
             }
@@ -306,19 +315,21 @@ static int regrant_leases(struct mirror *mirror)
     return CTL_OK;
 }
 
-static int write_all(struct mirror *mirror)
+/* Sends the pending transaction until it is applied, and then clears it. A missing lease is granted again, and a
+ * transient failure is retried with exponential backoff. */
+static int commit_with_retries(struct mirror *mirror)
 {
     struct arena arena;
     int code = CTL_OK;
     uint64_t pause = RETRY_FIRST_NS;
     arena_init(&arena);
     for (unsigned tries = 0;; tries++) {
-        bool no_lease = false;
-        code = send(mirror, &arena, &no_lease);
+        bool is_lease_missing = false;
+        code = send_txn_once(mirror, &arena, &is_lease_missing);
         if (code != MIRROR_AGAIN) {
             break;
         }
-        if (no_lease) {
+        if (is_lease_missing) {
             code = tries < LEASE_TRIES
                        ? regrant_leases(mirror)
                        : ctl__fail(mirror->ctl, CTL_ERROR,
@@ -335,24 +346,24 @@ static int write_all(struct mirror *mirror)
     }
     arena_fini(&arena);
     if (code == CTL_OK) {
-        mirror->total += (int64_t)mirror->op_count;
-        mirror__discard(mirror);
+        mirror->keys_written += (int64_t)mirror->op_count;
+        mirror__discard_pending(mirror);
     }
     return code;
 }
 
 int mirror__flush(struct mirror *mirror)
 {
-    return mirror->op_count == 0 ? CTL_OK : write_all(mirror);
+    return mirror->op_count == 0 ? CTL_OK : commit_with_retries(mirror);
 }
 
 int mirror__write_checkpoint(struct mirror *mirror)
 {
     ASSERT(mirror->op_count == 0);
-    return mirror->checkpoint_key.len == 0 ? CTL_OK : write_all(mirror);
+    return mirror->checkpoint_key.len == 0 ? CTL_OK : commit_with_retries(mirror);
 }
 
-static bool has_key(const struct mirror *mirror, struct slice key)
+static bool is_key_pending(const struct mirror *mirror, struct slice key)
 {
     for (size_t i = 0; i < mirror->op_count; i++) {
         if (slice_eq(op_key(mirror->ops[i]), key)) {
@@ -368,7 +379,7 @@ static bool is_full(const struct mirror *mirror)
 }
 
 /* Returns true if all of these changes fit into the pending transaction. */
-static bool fits(struct mirror *mirror, Mvccpb__Event *const *events, size_t count)
+static bool events_fit(struct mirror *mirror, Mvccpb__Event *const *events, size_t count)
 {
     size_t bytes = 0;
     if (mirror->op_count == 0) {
@@ -378,21 +389,23 @@ static bool fits(struct mirror *mirror, Mvccpb__Event *const *events, size_t cou
         return false;
     }
     for (size_t i = 0; i < count; i++) {
-        struct slice key = mirror__map(mirror, &mirror->arena, pb_bytes(events[i]->kv->key));
+        struct slice key = mirror__target_key(mirror, &mirror->arena, pb_bytes(events[i]->kv->key));
         bytes += key.len + events[i]->kv->value.len;
-        if (mirror->bytes + bytes > TXN_BYTES_MAX || has_key(mirror, key)) {
+        if (mirror->bytes + bytes > TXN_BYTES_MAX || is_key_pending(mirror, key)) {
             return false;
         }
     }
     return true;
 }
 
-static int add(struct mirror *mirror, const Mvccpb__Event *event)
+/* Adds one put or delete, after a flush if the transaction is full. The checkpoint key and the keys that store
+ * limits and quotas are not mirrored. */
+static int add_event(struct mirror *mirror, const Mvccpb__Event *event)
 {
     const Mvccpb__KeyValue *kv = event->kv;
     bool is_put = event->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
     int64_t lease = 0;
-    struct slice key = mirror__map(mirror, &mirror->arena, pb_bytes(kv->key));
+    struct slice key = mirror__target_key(mirror, &mirror->arena, pb_bytes(kv->key));
     if (slice_eq(key, mirror->checkpoint_key)) {
         return CTL_OK; /* in a chain of mirrors, each has its own checkpoint */
     }
@@ -405,39 +418,40 @@ static int add(struct mirror *mirror, const Mvccpb__Event *event)
         if (code != CTL_OK) {
             return code;
         }
-        key = mirror__map(mirror, &mirror->arena, pb_bytes(kv->key));
+        /* The flush has reset the arena that held the key. */
+        key = mirror__target_key(mirror, &mirror->arena, pb_bytes(kv->key));
     }
     if (is_put && mirror->leases != NULL && kv->lease != 0) {
-        int code = mirror_leases_hold(mirror->leases, kv->lease, &lease);
+        int code = mirror_leases_ensure(mirror->leases, kv->lease, &lease);
         if (code != CTL_OK) {
             return code;
         }
     }
     if (is_put) {
-        add_put(mirror, key, copied(&mirror->arena, pb_bytes(kv->value)), lease);
+        add_put(mirror, key, arena_copy(&mirror->arena, pb_bytes(kv->value)), lease);
     } else {
         add_delete(mirror, key);
     }
     return CTL_OK;
 }
 
-int mirror__add(struct mirror *mirror, Mvccpb__Event *const *events, size_t count)
+int mirror__add_events(struct mirror *mirror, Mvccpb__Event *const *events, size_t count)
 {
-    int code = fits(mirror, events, count) ? CTL_OK : mirror__flush(mirror);
+    int code = events_fit(mirror, events, count) ? CTL_OK : mirror__flush(mirror);
     for (size_t i = 0; i < count && code == CTL_OK; i++) {
-        code = add(mirror, events[i]);
+        code = add_event(mirror, events[i]);
     }
     return code;
 }
 
-int mirror__delete(struct mirror *mirror, struct slice key)
+int mirror__add_delete(struct mirror *mirror, struct slice key)
 {
     if (ctl__skips_rule(mirror->ctl, key, &mirror->has_skipped_rule)) {
         return CTL_OK;
     }
     int code = is_full(mirror) ? mirror__flush(mirror) : CTL_OK;
     if (code == CTL_OK) {
-        add_delete(mirror, copied(&mirror->arena, key));
+        add_delete(mirror, arena_copy(&mirror->arena, key));
     }
     return code;
 }
@@ -445,6 +459,6 @@ int mirror__delete(struct mirror *mirror, struct slice key)
 void mirror__target_fini(struct mirror *mirror)
 {
     mem_free(mirror->ops);
-    buf_fini(&mirror->after);
+    buf_fini(&mirror->copied_to);
     arena_fini(&mirror->arena);
 }

@@ -1,3 +1,11 @@
+/* The barrier is the linearizable read before a snapshot: a count of a tiny key range, whose response header gives
+ * the revision and the member. It is retried after transient errors, until a timer expires that starts when the
+ * first attempt is connected. barrier_pass() then decides:
+ *
+ *   a revision, or a denial     ERR_OK; the checks report the denial later
+ *   never connected             ERR_IO
+ *   failed, and optional        ERR_OK, with out->failure
+ *   failed otherwise            ERR_AGAIN */
 #include "programs/etcdctl/snapshot/barrier.h"
 
 #include "backup/snapshot.h"
@@ -7,7 +15,7 @@
 #include <inttypes.h>
 
 /* A connected member gets this long to serve the read. That covers several elections with the default timeout. */
-#define READ_LIMIT_NS (10 * NS_PER_SEC)
+#define READ_TIMEOUT_NS (10 * NS_PER_SEC)
 #define RETRY_NS (100 * NS_PER_MS)
 /* Number of Status requests that must all reach the same member. One would expose a round-robin proxy that has no other
  * clients, but other clients make its choice random. */
@@ -16,29 +24,31 @@
 #define UNCONFIRMED "cannot confirm that the snapshot is current: "
 #define OVERRIDE "or add --consistency=s to accept data that may be outdated"
 
-/* The read is a stream, because the time limit of a call would include connecting. */
+/* The linearizable read. It uses a stream instead of a call, so that its timeout can exclude the time to connect. */
 struct read {
     struct ctl *ctl;
     struct client_stream stream;
-    enum method_id method;
-    struct timer limit;
+    enum method_id method; /* Range, or AuthStatus if the member is short of memory */
+    struct timer timeout;
     struct barrier result; /* revision 0: none yet */
-    const char *error;
+    const char *error;     /* of the last attempt */
     bool is_optional;
-    bool was_sent;
+    bool has_connected;
     bool is_transient; /* Another attempt may succeed. */
-    bool is_over;
+    bool is_attempt_done;
 };
 
+/* Starts the timeout at the first connection. An optional read gets at most half of the remaining time. */
 static void read_on_opened(struct client_stream *stream)
 {
     struct read *read = CONTAINER_OF(stream, struct read, stream);
-    if (!read->was_sent) {
+    if (!read->has_connected) {
         mono_ns now = loop_now(read->ctl->loop);
         uint64_t half_ns = stream->deadline > now ? (stream->deadline - now) / 2 : 0;
-        uint64_t limit_ns = read->is_optional && half_ns < READ_LIMIT_NS ? half_ns : READ_LIMIT_NS;
-        read->was_sent = true;
-        timer_start(read->ctl->loop, &read->limit, now + limit_ns);
+        uint64_t timeout_ns =
+            read->is_optional && half_ns < READ_TIMEOUT_NS ? half_ns : READ_TIMEOUT_NS;
+        read->has_connected = true;
+        timer_start(read->ctl->loop, &read->timeout, now + timeout_ns);
     }
 }
 
@@ -71,39 +81,40 @@ static void read_on_end(struct client_stream *stream, const struct client_result
             read->method = METHOD_AUTH_STATUS;
             read->is_transient = true;
         }
-        /* A missing user name is an invalid argument. */
+        /* Record a denial. INVALID_ARGUMENT is one too: etcd returns it for a missing user name. */
         if (result->status == GRPC_PERMISSION_DENIED || result->status == GRPC_UNAUTHENTICATED ||
             result->status == GRPC_INVALID_ARGUMENT) {
             read->result.denial = read->error;
         }
     }
-    read->is_over = true;
+    read->is_attempt_done = true;
 }
 
-static void read_on_limit(struct timer *timer)
+static void read_on_timeout(struct timer *timer)
 {
-    CONTAINER_OF(timer, struct read, limit)->is_over = true;
+    CONTAINER_OF(timer, struct read, timeout)->is_attempt_done = true;
 }
 
 static void read_once(struct read *read)
 {
-    /* A leasing proxy would serve a single key from its cache, but no range. */
+    /* Count the range ["\0", "\0\1"). A leasing proxy would serve a single key from its cache, but not a range. */
     uint8_t bounds[] = {0, 1};
     struct buf message = {0};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = (ProtobufCBinaryData){.len = 1, .data = &bounds[0]};
     request.range_end = (ProtobufCBinaryData){.len = 2, .data = bounds};
     request.count_only = true;
+    /* An AuthStatus request is an empty message. */
     if (read->method == METHOD_RANGE) {
         pb_encode(&request, &message);
     }
     read->stream.path = method_path(read->method);
-    read->is_over = read->is_transient = false;
+    read->is_attempt_done = read->is_transient = false;
     client_stream_open(read->ctl->client, &read->stream);
     client_stream_send(&read->stream, buf_slice(&message));
     client_stream_close_send(&read->stream);
     buf_fini(&message);
-    ctl__wait(read->ctl, &read->is_over);
+    ctl__wait(read->ctl, &read->is_attempt_done);
     client_stream_cancel(&read->stream);
 }
 
@@ -118,21 +129,21 @@ FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, bool is_optional, struc
         .stream = {.handler = &handler, .deadline = deadline, .requires_leader = true},
         .error = "no response",
         .is_optional = is_optional};
-    timer_init(&read.limit, read_on_limit);
+    timer_init(&read.timeout, read_on_timeout);
     read_once(&read);
     while (read.is_transient) {
         ctl__sleep(ctl, RETRY_NS);
-        if (!timer_running(&read.limit)) {
+        if (!timer_running(&read.timeout)) {
             break;
         }
         read_once(&read);
     }
-    timer_stop(ctl->loop, &read.limit);
+    timer_stop(ctl->loop, &read.timeout);
     if (read.result.revision != 0 || read.result.denial != NULL) {
         *out = read.result;
         return ERR_OK;
     }
-    if (!read.was_sent) {
+    if (!read.has_connected) {
         return errf(why, ERR_IO, "%s", read.error);
     }
     if (is_optional) {

@@ -1,3 +1,5 @@
+/* A struct member has the member's latest Report response in `report`, and in `usage` the growth of its per-client
+ * counters since the previous one. The rates here are that growth divided by its interval. */
 #include "programs/etcdctl/top/clients.h"
 
 #include "base/mem.h"
@@ -28,22 +30,22 @@ static double per_second(const struct member *member, uint64_t count)
 /* ---- request latencies ----------------------------------------------------------------------- */
 
 /* Appends a latency such as "<4ms". The member's histogram gives only an upper bound. */
-static void show_bound(uint64_t bound_ns, struct buf *out)
+static void show_latency_bound(uint64_t bound_ns, struct buf *out)
 {
     char text[32];
     snprintf(text, sizeof(text), "<%llums", (unsigned long long)(bound_ns / NS_PER_MS));
     buf_printf(out, "%6s  ", text);
 }
 
-static void show_times(const struct member *member, const struct request_latencies *times,
-                       struct buf *out)
+static void show_rate_and_latencies(const struct member *member,
+                                    const struct request_latencies *latencies, struct buf *out)
 {
-    if (times == NULL || times->count == 0) {
+    if (latencies == NULL || latencies->count == 0) {
         buf_printf(out, "%8s  %6s  %6s  ", "0.0", "-", "-");
     } else {
-        buf_printf(out, "%8.1f  ", per_second(member, times->count));
-        show_bound(times->p50, out);
-        show_bound(times->p99, out);
+        buf_printf(out, "%8.1f  ", per_second(member, latencies->count));
+        show_latency_bound(latencies->p50, out);
+        show_latency_bound(latencies->p99, out);
     }
 }
 
@@ -60,25 +62,25 @@ void clients_show_latencies(const struct members *members, struct buf *out)
                        "WRITES/S", "P50", "P99", "CLIENTS", "MEMBER");
             has_title = true;
         }
-        show_times(member, member->reads, out);
-        show_times(member, member->writes, out);
+        show_rate_and_latencies(member, member->reads, out);
+        show_rate_and_latencies(member, member->writes, out);
         buf_printf(out, "%7llu  ", (unsigned long long)member->report->connections);
         readable_line(slice_str(member->name), NAME_COLUMNS, out);
         buf_append_byte(out, '\n');
     }
 }
 
-static void json_times(const char *name, const struct member *member,
-                       const struct request_latencies *times, struct buf *out)
+static void json_rate_and_latencies(const char *name, const struct member *member,
+                                    const struct request_latencies *latencies, struct buf *out)
 {
-    if (times == NULL) {
+    if (latencies == NULL) {
         return;
     }
-    buf_printf(out, ",\"%s\":{\"per_second\":%.1f", name, per_second(member, times->count));
-    if (times->count > 0) {
+    buf_printf(out, ",\"%s\":{\"per_second\":%.1f", name, per_second(member, latencies->count));
+    if (latencies->count > 0) {
         buf_printf(out, ",\"p50_seconds\":%.3f,\"p99_seconds\":%.3f",
-                   (double)times->p50 / (double)NS_PER_SEC,
-                   (double)times->p99 / (double)NS_PER_SEC);
+                   (double)latencies->p50 / (double)NS_PER_SEC,
+                   (double)latencies->p99 / (double)NS_PER_SEC);
     }
     buf_append_byte(out, '}');
 }
@@ -86,8 +88,8 @@ static void json_times(const char *name, const struct member *member,
 void clients_json_latencies(const struct member *member, struct buf *out)
 {
     if (has_report(member)) {
-        json_times("reads", member, member->reads, out);
-        json_times("writes", member, member->writes, out);
+        json_rate_and_latencies("reads", member, member->reads, out);
+        json_rate_and_latencies("writes", member, member->writes, out);
         buf_printf(out, ",\"connections\":%llu", (unsigned long long)member->report->connections);
     }
 }
@@ -98,15 +100,15 @@ void clients_json_latencies(const struct member *member, struct buf *out)
 struct client_row {
     struct slice address;
     struct slice user;
-    const char *member; /* the member on which the client causes the most work */
-    double member_weight;
-    double weight;
+    const char *member;   /* the member on which the client causes the most work */
+    double member_weight; /* the client's weight on that member */
+    double weight;        /* the sum of usage_weight(), a measure of work that orders the rows */
     double requests;
     double reads;
     double writes;
     double received;
     double sent;
-    double opened;
+    double opened;     /* new connections */
     double loop_share; /* the highest share of any one member's event-loop time */
     uint64_t connections;
     uint64_t watches;
@@ -116,7 +118,7 @@ struct client_rows {
     struct client_row *list; /* the busiest first */
     size_t count;
     bool are_hidden; /* at least one member hides its clients */
-    bool are_known;
+    bool are_known;  /* at least one member has sent a report */
 };
 
 static int compare_rows(const void *left, const void *right)
@@ -129,6 +131,7 @@ static int compare_rows(const void *left, const void *right)
                                   : slice_cmp(a->user, b->user);
 }
 
+/* Adds a client's usage on one member to the row of its address and user, which is created if necessary. */
 static void rows_add(struct client_rows *rows, const struct member *member, struct slice address,
                      struct slice user, const Etcdcpb__ClientUsage *client)
 {
@@ -166,12 +169,13 @@ static void rows_add_usage(struct client_rows *rows, const struct member *member
         const Etcdcpb__ClientUsage *client = &usage->clients[i];
         rows_add(rows, member, pb_bytes(client->host), pb_bytes(client->user), client);
     }
-    /* The member has dropped these clients to bound its memory. */
+    /* One row sums the clients that the member no longer tracks individually, to bound its memory. */
     if (usage->others.requests > 0) {
         rows_add(rows, member, SLICE("(others)"), SLICE_EMPTY, &usage->others);
     }
 }
 
+/* Builds the rows of all members' clients, and keeps the `limit` busiest. The caller frees rows->list. */
 static void rows_collect(const struct members *members, size_t limit, struct client_rows *rows)
 {
     size_t count = 0;
@@ -206,7 +210,7 @@ static void show_rate(int columns, double rate, struct buf *out)
     buf_printf(out, "%*.*f", columns, rate < 9999 ? 1 : 0, rate);
 }
 
-/* The user is shortened to fit, but never the address. */
+/* Appends a client's line. The user is shortened to fit, but never the address. */
 static void show_row(const struct client_row *row, struct buf *out)
 {
     show_rate(7, row->requests, out);
@@ -218,11 +222,12 @@ static void show_row(const struct client_row *row, struct buf *out)
     buf_printf(out, " %3.0f%%  ", 100 * row->loop_share);
     readable_line(row->address, ADDRESS_COLUMNS, out);
     if (row->user.len > 0) {
-        size_t taken = width_of(row->address) + 2;
+        size_t address_columns = width_of(row->address) + 2;
         buf_append_byte(out, ' ');
         readable_line(row->user,
-                      taken + USER_COLUMNS_MIN < CLIENT_COLUMNS ? CLIENT_COLUMNS - taken
-                                                                : USER_COLUMNS_MIN,
+                      address_columns + USER_COLUMNS_MIN < CLIENT_COLUMNS
+                          ? CLIENT_COLUMNS - address_columns
+                          : USER_COLUMNS_MIN,
                       out);
     }
     buf_append_byte(out, '\n');

@@ -1,5 +1,8 @@
-/* `etcdctl top` shows the state of the members, the busiest clients and the most frequently changed prefixes. A watch
- * counts the changes between two surveys of the members. */
+/* `etcdctl top` shows the state of the members, the busiest clients and the most frequently changed prefixes.
+ *
+ * Each interval, a watch counts the changes by prefix, and then a survey requests the status and metrics of every
+ * member. The findings are the problems that the rules of `etcdctl diagnose` derive from the surveys. On a terminal,
+ * show_live() repeats this and redraws the screen; otherwise show_once() prints one interval. */
 #include "base/replica_id.h"
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
@@ -45,23 +48,23 @@ static const char top_long[] =
 #define ERROR_COLUMNS 160
 /* Further findings are only counted. */
 #define FINDINGS_MAX 2
-/* Rates for the findings and the fsync latency cover this time, or an interval. */
-#define WINDOW_NS (10 * NS_PER_SEC)
+/* Rates for the findings and the fsync latency are averaged over this time, or over --interval if that is longer. */
+#define RATE_WINDOW_NS (10 * NS_PER_SEC)
 
 /* Indexed by enum prefixes_order, and NULL-terminated. In the live view, typing the initial of a name selects it. */
-static const char *const orders[] = {"changes", "bytes", "name", NULL};
+static const char *const sort_orders[] = {"changes", "bytes", "name", NULL};
 
 struct top {
     struct ctl *ctl;
-    struct live live;
+    struct live live;    /* the full-screen view; is_over once the user closes it */
     struct slice prefix; /* whose changes are counted */
     struct slice prefix_end;
     size_t depth;
     size_t limit; /* maximum rows of prefixes and of clients */
     uint64_t interval_ns;
     enum prefixes_order order;
-    struct members members;
-    struct prefixes prefixes;
+    struct members members;   /* the latest survey, and its diagnosis */
+    struct prefixes prefixes; /* the changes of this interval */
     struct timer timer;
     bool has_timer_fired;
     struct client_watcher *watcher;
@@ -136,7 +139,7 @@ static const char *role_of(const struct top *top, const struct member *member)
 }
 
 /* Appends the member's alarms, or the reason why there is no status. */
-static void errors_of(const struct top *top, const struct member *member, struct buf *out)
+static void append_errors(const struct top *top, const struct member *member, struct buf *out)
 {
     const Etcdserverpb__StatusResponse *status = member->health->status;
     if (member->health->state == HEALTH_MEMBER_UNREACHABLE) {
@@ -169,8 +172,8 @@ static void show_size(int64_t size, struct buf *out)
     buf_fini(&text);
 }
 
-/* Returns a negative number if the member has not synced recently. */
-static double fsync_of(const struct top *top, const struct member *member)
+/* Returns the member's mean WAL fsync latency, or a negative number if it has not synced recently. */
+static double fsync_seconds_of(const struct top *top, const struct member *member)
 {
     const struct diagnosis *diagnosis = top->members.diagnosis;
     for (size_t i = 0; i < diagnosis->reading_count; i++) {
@@ -181,6 +184,7 @@ static double fsync_of(const struct top *top, const struct member *member)
     return -1;
 }
 
+/* Appends a cell of 7 columns: milliseconds, seconds from about 10 s on, or "-" for a negative number. */
 static void show_duration(double seconds, struct buf *out)
 {
     if (seconds < 0) {
@@ -208,7 +212,7 @@ static void show_status(const struct top *top, const struct member *member, stru
     }
     show_duration(status == NULL ? -1 : (double)member->health->probe->took_ns / (double)NS_PER_SEC,
                   out);
-    show_duration(fsync_of(top, member), out);
+    show_duration(fsync_seconds_of(top, member), out);
     if (status == NULL) {
         buf_printf(out, " %7s %7s", "-", "-");
     } else {
@@ -227,7 +231,8 @@ static size_t name_columns(const struct members *members)
     return MIN(columns, NAME_COLUMNS);
 }
 
-/* The VERSION column has the etcd version that a member reports, which is the same for many of our releases. */
+/* Appends etcdctl's own release. The VERSION column cannot show it: that is the etcd version that a member reports,
+ * which is the same for many releases of etcd.c. */
 static void show_title(struct buf *out)
 {
     buf_printf(out, "etcdctl top, from etcd.c %s\n", cli_release);
@@ -252,7 +257,7 @@ static void show_members(const struct top *top, struct buf *out)
         }
         buf_append_byte(out, '\n');
         struct buf errors = {0};
-        errors_of(top, member, &errors);
+        append_errors(top, member, &errors);
         if (errors.len > 0) {
             findings_wrap("  ", buf_cstr(&errors), out);
         }
@@ -273,6 +278,7 @@ static const char *state_text(const struct top *top)
     return state_of(top) == HEALTH_NO_LEADER ? "no leader" : health_state_name(state_of(top));
 }
 
+/* Appends the cluster's state, the first findings, and the failure tolerance. */
 static void show_cluster(const struct top *top, struct buf *out)
 {
     const struct health *health = &top->members.result->health;
@@ -304,8 +310,8 @@ static void show_cluster(const struct top *top, struct buf *out)
     }
 }
 
-static void show_changes(const struct top *top, uint64_t changes, uint64_t bytes, struct slice name,
-                         struct buf *out)
+static void show_prefix_row(const struct top *top, uint64_t changes, uint64_t bytes,
+                            struct slice name, struct buf *out)
 {
     struct buf size = {0};
     double seconds = top->seconds > 0 ? top->seconds : 1;
@@ -332,12 +338,12 @@ static void show_prefixes(const struct top *top, struct buf *out)
         const struct prefix_changes *row = &prefixes->rows[i];
         others -= row->changes;
         other_bytes -= row->bytes;
-        show_changes(top, row->changes, row->bytes, buf_slice(&row->prefix), out);
+        show_prefix_row(top, row->changes, row->bytes, buf_slice(&row->prefix), out);
     }
     if (others > 0) {
-        show_changes(top, others, other_bytes, SLICE("(others)"), out);
+        show_prefix_row(top, others, other_bytes, SLICE("(others)"), out);
     }
-    show_changes(top, prefixes->total, prefixes->total_bytes, SLICE("(total)"), out);
+    show_prefix_row(top, prefixes->total, prefixes->total_bytes, SLICE("(total)"), out);
 }
 
 static void json_text(const char *name, struct slice text, struct buf *out)
@@ -367,13 +373,13 @@ static void json_member(const struct top *top, const struct member *member, stru
                    (double)member->health->probe->took_ns / (double)NS_PER_SEC);
         buf_printf(out, ",\"size\":%lld,\"in_use\":%lld", (long long)status->dbsize,
                    (long long)status->dbsizeinuse);
-        if (fsync_of(top, member) >= 0) {
-            buf_printf(out, ",\"fsync_seconds\":%.6f", fsync_of(top, member));
+        if (fsync_seconds_of(top, member) >= 0) {
+            buf_printf(out, ",\"fsync_seconds\":%.6f", fsync_seconds_of(top, member));
         }
         json_text("version", slice_str(status->version), out);
         clients_json_latencies(member, out);
     }
-    errors_of(top, member, &errors);
+    append_errors(top, member, &errors);
     if (errors.len > 0) {
         json_text("errors", buf_slice(&errors), out);
     }
@@ -414,7 +420,7 @@ static void show_json(const struct top *top, struct buf *out)
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-static void on_time(struct timer *timer)
+static void on_wait_timer(struct timer *timer)
 {
     CONTAINER_OF(timer, struct top, timer)->has_timer_fired = true;
 }
@@ -423,7 +429,7 @@ static void on_time(struct timer *timer)
 static void wait_until(struct top *top, mono_ns deadline, const bool *is_done)
 {
     top->has_timer_fired = false;
-    timer_init(&top->timer, on_time);
+    timer_init(&top->timer, on_wait_timer);
     timer_start(top->ctl->loop, &top->timer, deadline);
     while (!top->has_timer_fired && !top->live.is_over && !*is_done) {
         live_turn(&top->live);
@@ -440,10 +446,10 @@ static void survey_members(struct top *top, uint64_t timeout_ns)
 }
 
 /* Applies the sort order that the user has typed, if any. */
-static void read_key(struct top *top)
+static void apply_typed_key(struct top *top)
 {
-    for (size_t i = 0; i < ARRAY_LEN(orders) - 1; i++) {
-        if (top->live.key == orders[i][0]) {
+    for (size_t i = 0; i < ARRAY_LEN(sort_orders) - 1; i++) {
+        if (top->live.key == sort_orders[i][0]) {
             top->order = (enum prefixes_order)i;
         }
     }
@@ -459,12 +465,12 @@ static void sample_interval(struct top *top, uint64_t timeout_ns)
     wait_until(top, since + top->interval_ns, &never);
     survey_members(top, timeout_ns);
     top->seconds = (double)(env_now_mono(top->ctl->env) - since) / (double)NS_PER_SEC;
-    read_key(top);
+    apply_typed_key(top);
     prefixes_sort(&top->prefixes, top->order);
 }
 
 /* Surveys the cluster until a member responds or --command-timeout has passed. */
-static int find_members(struct top *top, uint64_t timeout_ns)
+static int wait_for_first_response(struct top *top, uint64_t timeout_ns)
 {
     mono_ns deadline = ctl__deadline(top->ctl);
     for (;;) {
@@ -489,7 +495,7 @@ static int find_members(struct top *top, uint64_t timeout_ns)
 static void show_once(struct top *top)
 {
     uint64_t timeout_ns = top->ctl->command_timeout_ns;
-    /* Without a leader, no server accepts the watch. */
+    /* Wait until the watch is established, unless there is no leader: no server accepts it then. */
     top->has_watch_response =
         top->has_watch_response || top->members.result->health.state == HEALTH_NO_LEADER;
     wait_until(top, ctl__deadline(top->ctl), &top->has_watch_response);
@@ -508,12 +514,12 @@ static void show_once(struct top *top)
 }
 
 /* Rows of the prefix table that are not prefixes: a blank line, the title, others and total. */
-#define OTHER_ROWS 4
+#define PREFIX_FRAME_ROWS 4
 /* Rows of the client table that are not clients: a blank line and the title. */
-#define CLIENT_OTHER_ROWS 2
+#define CLIENT_FRAME_ROWS 2
 
 /* With more free rows than this, one client and one prefix fit. */
-#define TABLE_ROWS_MIN (OTHER_ROWS + CLIENT_OTHER_ROWS + 1)
+#define TABLE_ROWS_MIN (PREFIX_FRAME_ROWS + CLIENT_FRAME_ROWS + 1)
 
 static size_t count_rows(const struct buf *text)
 {
@@ -532,6 +538,7 @@ static size_t free_rows(const struct top *top, const struct buf *text, size_t ot
     return rows > taken ? rows - taken : 0;
 }
 
+/* Redraws the live view, with as many of its sections and rows as the window holds. */
 static void draw(struct top *top)
 {
     struct buf text = {0};
@@ -546,17 +553,18 @@ static void draw(struct top *top)
     if (free_rows(top, &text, count_rows(&cluster) + count_rows(&latencies) + TABLE_ROWS_MIN) > 0) {
         buf_append_slice(&text, buf_slice(&latencies));
     }
-    if (free_rows(top, &text, count_rows(&cluster) + OTHER_ROWS - 1) > 0) {
+    if (free_rows(top, &text, count_rows(&cluster) + PREFIX_FRAME_ROWS - 1) > 0) {
         buf_append_slice(&text, buf_slice(&cluster));
     }
     buf_fini(&cluster);
     buf_fini(&latencies);
     /* Clients and prefixes share what is left. */
-    size_t rows_left = free_rows(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
+    size_t rows_left = free_rows(top, &text, PREFIX_FRAME_ROWS + CLIENT_FRAME_ROWS) / 2;
     if (rows_left > 0) {
         clients_show(&top->members, MIN(rows_left, limit), &text);
     }
-    rows_left = free_rows(top, &text, OTHER_ROWS);
+    rows_left = free_rows(top, &text, PREFIX_FRAME_ROWS);
+    /* Lower the limit for this call only. */
     top->limit = MIN(rows_left, limit);
     show_prefixes(top, &text);
     top->limit = limit;
@@ -599,10 +607,10 @@ static int read_flags(struct top *top, const struct command_call *call)
     top->limit = (size_t)limit;
     top->interval_ns = (uint64_t)interval;
     const char *order = pflag_str(call->flags, "sort");
-    while (orders[top->order] != NULL && strcmp(orders[top->order], order) != 0) {
+    while (sort_orders[top->order] != NULL && strcmp(sort_orders[top->order], order) != 0) {
         top->order++;
     }
-    if (orders[top->order] == NULL) {
+    if (sort_orders[top->order] == NULL) {
         return ctl__fail(top->ctl, CTL_BAD_ARGS, "--sort must be changes, bytes or name");
     }
     if (pflag_narg(call->flags) > 0) {
@@ -626,15 +634,16 @@ static int top_run(const struct command_call *call)
     }
     bool is_once = pflag_bool(call->flags, "once") || ctl->printer.format == PRINT_JSON;
     prefixes_init(&top.prefixes, env_random_u64(ctl->env));
-    code = members_open(&top.members, ctl, true, MAX(top.interval_ns, WINDOW_NS));
+    code = members_open(&top.members, ctl, true, MAX(top.interval_ns, RATE_WINDOW_NS));
     if (code == CTL_OK) {
         /* The watch starts first, on a given endpoint: an advertised URL may lead to another cluster. */
         top.watcher = client_watcher_new(members_client(&top.members), true);
         watch_start(&top);
         const struct terminal *terminal = ctl->terminal;
-        bool is_watched =
+        bool is_live_view =
             !is_once && terminal->take_keys != NULL && terminal->rows(terminal->ctx) > 0;
-        code = find_members(&top, is_watched ? LIVE_TIMEOUT_NS : ctl->command_timeout_ns);
+        code =
+            wait_for_first_response(&top, is_live_view ? LIVE_TIMEOUT_NS : ctl->command_timeout_ns);
     }
     if (code == CTL_OK) {
         if (!is_once && live_open(&top.live, ctl)) {
