@@ -295,11 +295,11 @@ static FALLIBLE start_io_threads(const struct process *p, struct errbuf *why)
 {
     int64_t chosen = p->config->io_threads;
     const char *forced = p->env->variable("ETCDC_FORCE_OFFLOAD");
-    bool is_restless = strcmp(forced, "restless") == 0;
+    bool recalls_eagerly = strcmp(forced, "restless") == 0;
     struct offload_options options = {
         .threads = chosen < 0 ? posix_offload_default_threads(assumed_cpus(p)) : (unsigned)chosen,
-        .is_forced = is_restless || strcmp(forced, "1") == 0,
-        .is_restless = is_restless,
+        .is_forced = recalls_eagerly || strcmp(forced, "1") == 0,
+        .recalls_eagerly = recalls_eagerly,
     };
     return posix_offload_open(p->env, &options, why);
 }

@@ -44,7 +44,7 @@ static uint64_t call_v2(struct growth *g, unsigned count, const char *method, co
         const struct http_call_options options = {.url = "http://10.0.0.1:2379",
                                                   .method = method,
                                                   .path = target,
-                                                  .keeps = true,
+                                                  .keep_alive = true,
                                                   .handler = &handler,
                                                   .ctx = &calls};
         sim_enter(g->host);

@@ -1,3 +1,5 @@
+/* Every INTERVAL_NS a timer submits a job that measures the free space and checks the files. The files count as
+ * lost if the database is missing, if the WAL directory has no WAL file, or if that directory's inode has changed. */
 #include "env/disk_gauge.h"
 
 #include "base/mem.h"
@@ -9,18 +11,18 @@
 /* At any time, either the timer is running or the job is in flight. */
 struct disk_gauge {
     struct env *env;
-    struct loop *loop; /* It is NULL once the job has to free the gauge. */
+    struct loop *loop; /* NULL: the owner freed the gauge during a job, whose end destroys it. */
     struct arena arena;
     const char *data_dir;
     const char *wal_dir;
     const char *db_path;
     struct timer timer;
     struct job job;
-    int64_t measured; /* The job owns this field and the next two. */
-    int64_t wal_inode;
+    int64_t measured_free_bytes; /* The job owns this field and the next two. */
+    int64_t wal_inode;           /* Of the WAL directory; 0: it has no WAL file; -1: unknown. */
     bool is_db_missing;
     int64_t first_wal_inode; /* It is 0 until the member has a WAL. */
-    bool is_stale;           /* The member has restarted since the job began. */
+    bool is_stale;           /* The member restarted during the job: ignore its file checks. */
     bool has_lost_files;
     struct metric *files_lost;
     int64_t free_bytes;
@@ -38,8 +40,9 @@ static void disk_gauge_measure(struct job *job)
     struct disk_gauge *gauge = CONTAINER_OF(job, struct disk_gauge, job);
     int64_t data = posix_free_bytes(gauge->data_dir);
     int64_t wal = posix_free_bytes(gauge->wal_dir);
-    gauge->measured = data < 0 || (wal >= 0 && wal < data) ? wal : data;
-    gauge->wal_inode = posix_directory_with(gauge->wal_dir, ".wal");
+    /* Take the smaller value; -1 means unknown, and counts only if both are. */
+    gauge->measured_free_bytes = data < 0 || (wal >= 0 && wal < data) ? wal : data;
+    gauge->wal_inode = posix_directory_inode_if_has(gauge->wal_dir, ".wal");
     /* The database's inode proves nothing: a defragmentation or a snapshot replaces the file. */
     gauge->is_db_missing = posix_is_missing(gauge->db_path);
 }
@@ -51,7 +54,7 @@ static void disk_gauge_on_measured(struct job *job)
         disk_gauge_destroy(gauge);
         return;
     }
-    gauge->free_bytes = gauge->measured;
+    gauge->free_bytes = gauge->measured_free_bytes;
     if (!gauge->is_stale && gauge->wal_inode >= 0) {
         if (gauge->first_wal_inode == 0) {
             gauge->first_wal_inode = gauge->wal_inode;
@@ -114,7 +117,7 @@ void disk_gauge_register(struct disk_gauge *gauge, struct metrics *metrics)
     gauge->files_lost = metrics_gauge(
         metrics, "etcdc_disk_files_lost",
         "1 if the WAL or the database is missing, or the WAL directory was replaced.", "");
-    /* A member that rejoins its cluster begins with a new directory. */
+    /* Forget the WAL directory: a member that rejoins its cluster begins with a new one. */
     gauge->first_wal_inode = 0;
     gauge->has_lost_files = false;
     gauge->is_stale = true;

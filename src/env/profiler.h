@@ -19,8 +19,8 @@ struct profile {
 };
 void profile_fini(struct profile *profile); /* frees and zeroes; safe on a zeroed profile */
 
-/* Reads the sample at *at, which starts at 0, and advances *at. Returns false if no sample is left. */
-bool profile_next(const struct profile *profile, size_t *at, uint64_t *thread_out,
+/* Reads the sample at *offset, which starts at 0, and advances *offset. Returns false if no sample is left. */
+bool profile_next(const struct profile *profile, size_t *offset, uint64_t *thread_out,
                   const uint64_t **frames_out, size_t *depth_out);
 
 /* An executable mapping of a file in this process. */

@@ -508,7 +508,7 @@ static void recall(struct stream *stream)
 static void start_offload_timer(struct stream_offload *offload)
 {
     struct loop *loop = offload->stream->group->loop;
-    uint64_t wait_ns = offload_is_restless(offload->io) ? 1 : LIGHT_NS;
+    uint64_t wait_ns = offload_recalls_eagerly(offload->io) ? 1 : LIGHT_NS;
     timer_start(loop, &offload->timer, loop_now(loop) + wait_ns);
 }
 
@@ -517,7 +517,7 @@ static void on_offload_timer(struct timer *timer)
     struct stream_offload *offload = CONTAINER_OF(timer, struct stream_offload, timer);
     struct stream *stream = offload->stream;
     bool is_light = loop_now(stream->group->loop) - stream->heavy_at >= LIGHT_NS;
-    if ((is_light || offload_is_restless(offload->io)) && offload_try_recall(&offload->io)) {
+    if ((is_light || offload_recalls_eagerly(offload->io)) && offload_try_recall(&offload->io)) {
         end_offload(stream);
     } else {
         start_offload_timer(offload);

@@ -1,3 +1,5 @@
+/* A book is the accounting state that listeners share: the table of accounts, and the list of all live usages. To
+ * flush a usage is to add its counters to its account in the table, and reset them. */
 #include "net/usage.h"
 
 #include "base/mem.h"
@@ -8,7 +10,7 @@ static struct slice truncate_name(struct slice name)
     return name;
 }
 
-/* `key` may point into the usage's present text. */
+/* Stores a copy of `key`, which may point into the usage's current text. */
 static void set_key(struct usage *usage, struct usage_key key)
 {
     uint8_t *text = mem_alloc(key.user.len + key.host.len + 1);
@@ -22,21 +24,21 @@ static struct usage *usage_new(struct usage_book *book, struct usage_key key)
     struct usage *usage = NEW(struct usage);
     usage->refs = 1;
     usage->book = book;
-    usage->settled_at = loop_now(book->loop);
+    usage->flushed_at = loop_now(book->loop);
     set_key(usage, key);
     list_add_tail(&book->usages, &usage->link);
     return usage;
 }
 
-static void settle(struct usage *usage)
+static void flush(struct usage *usage)
 {
     static const struct usage_counts none;
     mono_ns now = loop_now(usage->book->loop);
     if (memcmp(&usage->counts, &none, sizeof(none)) != 0) {
-        usage_table_add(&usage->book->accounts, usage->key, &usage->counts, usage->settled_at, now);
+        usage_table_add(&usage->book->accounts, usage->key, &usage->counts, usage->flushed_at, now);
         usage->counts = none;
     }
-    usage->settled_at = now;
+    usage->flushed_at = now;
 }
 
 void usage_book_init(struct usage_book *book, struct loop *loop)
@@ -52,6 +54,7 @@ void usage_book_fini(struct usage_book *book)
     usage_table_fini(&book->accounts);
 }
 
+/* Recounts the open connections of each account, and clears its `watches`. Returns the total. */
 static uint64_t count_connections(struct usage_book *book)
 {
     uint64_t connections = 0;
@@ -73,16 +76,17 @@ static uint64_t count_connections(struct usage_book *book)
     return connections;
 }
 
-uint64_t usage_book_settle(struct usage_book *book)
+uint64_t usage_book_flush(struct usage_book *book)
 {
     LIST_FOR_EACH (&book->usages, link) {
-        settle(CONTAINER_OF(link, struct usage, link));
+        flush(CONTAINER_OF(link, struct usage, link));
     }
     uint64_t connections = count_connections(book);
     if (book->accounts.by_key.count < USAGE_TABLE_MAX) {
         return connections;
     }
-    /* An idle client displaces nobody, so clients that left long ago would hide its connections and watches. */
+    /* The table is full, and an idle client displaces nobody. Drop the clients that left long ago and count again,
+     * so that the connections and watches of idle clients get an account. */
     usage_table_drop_departed(&book->accounts, loop_now(book->loop));
     return book->accounts.by_key.count < USAGE_TABLE_MAX ? count_connections(book) : connections;
 }
@@ -117,18 +121,18 @@ void usage_meter_fini(struct usage_meter *meter)
 static void switch_user(struct usage_meter *meter, struct usage_key key)
 {
     struct usage *previous = meter->users[0];
-    size_t at = 1;
-    while (at < USAGE_METER_USERS - 1 && meter->users[at] != NULL &&
-           !slice_eq(meter->users[at]->key.user, key.user)) {
-        at++;
+    size_t index = 1;
+    while (index < USAGE_METER_USERS - 1 && meter->users[index] != NULL &&
+           !slice_eq(meter->users[index]->key.user, key.user)) {
+        index++;
     }
-    struct usage *usage = meter->users[at];
+    struct usage *usage = meter->users[index];
     if (usage == NULL || !slice_eq(usage->key.user, key.user)) {
         usage_unref(&usage);
         usage = usage_new(previous->book, key);
     }
-    for (; at > 0; at--) {
-        meter->users[at] = meter->users[at - 1];
+    for (; index > 0; index--) {
+        meter->users[index] = meter->users[index - 1];
     }
     meter->users[0] = usage;
     usage->has_connection = previous->has_connection;
@@ -137,6 +141,7 @@ static void switch_user(struct usage_meter *meter, struct usage_key key)
 
 void usage__set_user(struct usage_meter *meter, struct slice user)
 {
+    /* The first authenticated user takes over the current usage with its counts; later users get their own. */
     struct usage *latest = meter->users[0];
     struct usage_key key = {.user = truncate_name(user), .host = latest->key.host};
     if (!slice_eq(latest->key.user, key.user)) {
@@ -154,13 +159,13 @@ void usage__free(struct usage *usage)
 {
     ASSERT(usage->refs == 0);
     loop_stop_charging(usage->book->loop, &usage->counts.loop_ns);
-    settle(usage);
+    flush(usage);
     list_del(&usage->link);
     mem_free(usage->text);
     mem_free(usage);
 }
 
-/* Counts that were settled in the meantime are not moved, so that accounts never decrease. */
+/* Counts that were flushed in the meantime are not moved, so that accounts never decrease. */
 void usage_move_request(struct usage *from, struct usage *to, uint64_t len)
 {
     if (from != NULL && from->counts.requests > 0) {

@@ -1,6 +1,6 @@
 /* Counts what clients do, at the cost of a few increments per request.
  *
- * A struct usage counts for one user on one connection. It is settled, which means added to the accounts
+ * A struct usage counts for one user on one connection. It is flushed, which means added to the accounts
  * (net/usage_table.h) and reset, when it is freed and before each report.
  *
  * A connection has a struct usage_meter, which counts the bytes of the socket for the user of the latest
@@ -28,11 +28,11 @@ struct usage_book {
 };
 
 struct usage {
-    struct usage_counts counts; /* since `settled_at` */
+    struct usage_counts counts; /* since `flushed_at` */
     size_t refs;
     struct usage_book *book;
     struct list link; /* book->usages */
-    mono_ns settled_at;
+    mono_ns flushed_at;
     bool has_connection; /* it is the latest user of an open connection */
     struct usage_key key;
     uint8_t *text; /* of `key` */
@@ -48,7 +48,7 @@ void usage_book_init(struct usage_book *book, struct loop *loop);
 void usage_book_fini(struct usage_book *book); /* no usage may be left */
 /* Brings the counters and `connections` of all accounts up to date, and clears their `watches`. Returns the
  * number of open connections. */
-uint64_t usage_book_settle(struct usage_book *book);
+uint64_t usage_book_flush(struct usage_book *book);
 
 /* `key.user` is the name in the client's certificate, or empty. `book` may be NULL. */
 void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct usage_key key);

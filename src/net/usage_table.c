@@ -51,7 +51,7 @@ static void account_free(struct usage_table *accounts, struct usage_account *acc
     mem_free(account);
 }
 
-/* A shift keeps the order of the weights, so the heap stays valid. */
+/* Halves all weights once for each half-life that has elapsed. That keeps their order, so the heap stays valid. */
 static void decay(struct usage_table *accounts, mono_ns now)
 {
     uint64_t halvings = (now - accounts->halved_at) / USAGE_TABLE_HALF_LIFE_NS;
@@ -100,6 +100,7 @@ void usage_table_add(struct usage_table *accounts, struct usage_key key,
     decay(accounts, now);
     struct usage_account *account = usage_table_find(accounts, key);
     if (account == NULL) {
+        /* The table is full: replace the lightest account, and inherit its weight. */
         struct usage_account *lightest =
             CONTAINER_OF(heap_min(&accounts->by_weight), struct usage_account, by_weight);
         uint64_t weight = lightest->weight;
@@ -109,7 +110,7 @@ void usage_table_add(struct usage_table *accounts, struct usage_key key,
     add_counts(&account->counts, counts);
     add_counts(&accounts->total, counts);
     heap_remove(&accounts->by_weight, &account->by_weight);
-    /* Work that was spread over many half-lives weighs as much as that of one. */
+    /* Divide by the half-lives that the counts span, so that old work does not weigh as if it were recent. */
     account->weight += usage_counts_weight(counts) / (1 + (now - since) / USAGE_TABLE_HALF_LIFE_NS);
     heap_push(&accounts->by_weight, &account->by_weight);
 }

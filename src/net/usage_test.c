@@ -109,7 +109,7 @@ TEST(usage, a_closed_connection_counts_for_its_first_user_from_the_start)
     usage_meter_sent(&world.meter, 2000);
     usage_meter_close(&world.meter);
     usage_meter_fini(&world.meter);
-    assert_int_equal(usage_book_settle(&world.book), 0);
+    assert_int_equal(usage_book_flush(&world.book), 0);
     const struct usage_account *alice = listed(&world.book.accounts, "alice");
     assert_int_equal(world.book.accounts.by_key.count, 1);
     assert_int_equal(alice->counts.bytes_in, 70);
@@ -124,12 +124,12 @@ TEST(usage, clients_that_left_long_ago_do_not_hide_an_idle_one)
     struct world world;
     world_init(&world);
     usage_meter_identify(&world.meter, SLICE("idle"));
-    (void)usage_book_settle(&world.book);
+    (void)usage_book_flush(&world.book);
     flood(&world.book.accounts, 100, loop_now(world.loop));
     assert_null(listed(&world.book.accounts, "idle"));
     sim_env_advance(world.env, 40 * USAGE_TABLE_HALF_LIFE_NS);
     loop_turn(world.loop, false);
-    (void)usage_book_settle(&world.book);
+    (void)usage_book_flush(&world.book);
     assert_int_equal(world.book.accounts.by_key.count, 1);
     assert_int_equal(listed(&world.book.accounts, "idle")->connections, 1);
     world_fini(&world);
@@ -151,7 +151,7 @@ TEST(usage, users_of_one_connection_pay_for_their_own_responses)
         }
         usage_meter_sent(&world.meter, 2100);
     }
-    assert_int_equal(usage_book_settle(&world.book), 1);
+    assert_int_equal(usage_book_flush(&world.book), 1);
     for (size_t i = 0; i < ARRAY_LEN(users); i++) {
         assert_int_equal(listed(&world.book.accounts, users[i])->counts.bytes_out, 300 * (i + 1));
     }
@@ -180,7 +180,7 @@ static uint64_t run_turns(struct world *world, unsigned count, const char *user)
         loop_turn(world->loop, false);
         sim_env_advance(world->env, 10 * NS_PER_US); /* idle */
     }
-    usage_book_settle(&world->book);
+    usage_book_flush(&world->book);
     return listed(&world->book.accounts, user)->counts.loop_ns;
 }
 

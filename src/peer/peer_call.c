@@ -116,7 +116,7 @@ static void try_next_url(struct peer_call *call)
         .fields = fields,
         .field_count = count,
         .body = buf_slice(&call->body),
-        .keeps = call->request.is_frequent,
+        .keep_alive = call->request.is_frequent,
         .connect_ns = peers__dial_ns(peers),
         .total_ns = call->deadline - loop_now(peers->options.loop),
         .handler = &handler,

@@ -145,7 +145,7 @@ static void start(struct post *post)
         .body = buf_slice(&post->body),
         /* With the peer's own stream up, the pipeline may carry all messages for long, as behind a firewall. A TLS
          * handshake for each would saturate both members. */
-        .keeps = peers_streams(peers, peer->id).is_dialed,
+        .keep_alive = peers_streams(peers, peer->id).is_dialed,
         .connect_ns = peers__dial_ns(peers),
         .silence_ns = peers->options.read_timeout_ns,
         .handler = &handler,

@@ -116,7 +116,7 @@ static void on_timer(struct timer *timer)
         .url = peer->urls[peer->url],
         .method = "GET",
         .path = "/raft/probing",
-        .keeps = true, /* A TLS handshake per probe would be most of an idle cluster's work. */
+        .keep_alive = true, /* A TLS handshake per probe would be most of an idle cluster's work. */
         .connect_ns = peers__dial_ns(peers),
         .total_ns = interval(peers),
         .handler = &handler,

@@ -417,7 +417,7 @@ static void send_to_next_member(struct forward *forward)
         .body = !has_body           ? SLICE_EMPTY
                 : body.data == NULL ? SLICE("")
                                     : body,
-        .keeps = true,
+        .keep_alive = true,
         .connect_ns = options->connect_ns,
         .write_ns = options->write_ns,
         .silence_ns = options->read_ns,

@@ -127,7 +127,7 @@ static void write_activity(const struct report *report, struct arena *arena,
     out->hides_clients =
         server_permits_admin(api->server, &report->errand.request.who) != STATUS_OK;
     /* Update the counters of all accounts, and count the open connections. */
-    out->connections = usage_book_settle(&api->usage);
+    out->connections = usage_book_flush(&api->usage);
     uint64_t watches = rpc_watch_count(api->watch); /* It also counts them for each account. */
     out->usage = write_usage(api, out->hides_clients, arena);
     out->usage->total->connections = out->connections;

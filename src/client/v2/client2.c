@@ -184,14 +184,14 @@ static bool is_connection_failure(const char *why)
 
 static void on_failure(struct client2_call *call, const struct http_fetch_response *response)
 {
-    if (strcmp(response->why, HTTP_FETCH_LATE) == 0) {
+    if (strcmp(response->why, HTTP_FETCH_TOTAL_TIMEOUT) == 0) {
         const struct client2_response late = {
-            .err = ERR_TIMEOUT, .why = HTTP_FETCH_LATE, .is_connection = true};
+            .err = ERR_TIMEOUT, .why = HTTP_FETCH_TOTAL_TIMEOUT, .is_connection = true};
         complete_call(call, &late);
         return;
     }
     const char *why = response->why;
-    if (strcmp(why, HTTP_FETCH_SILENT) == 0) {
+    if (strcmp(why, HTTP_FETCH_HEADER_TIMEOUT) == 0) {
         why = arena_printf(&call->arena, "client: endpoint %s %s",
                            call->endpoints[endpoint_index(call, call->tried - 1)].url, why);
     }

@@ -1,9 +1,16 @@
-/* A flight is one execution of a function; calls are the callers that wait for it. The loop and the
- * flight's thread each hold a reference, and the last one frees the flight. The loop drops its
- * reference early only when the environment is freed.
+/* A flight is one execution of a blocking function, on a thread of its own. A blocking_call is one caller that
+ * waits for a flight.
  *
- * One finished flight is kept as the spare, and its thread runs the next flight: every TLS handshake
- * reads the certificate files, and a new thread for each would add about 5 % to its cost. */
+ * 1. The loop starts the flight.
+ * 2. The thread runs the function, sets is_done, wakes the loop, and waits to be released.
+ * 3. The loop passes the result to the callers (posix__blocking_reap()).
+ * 4. The loop releases the flight, and the thread runs the flight `next`, or exits.
+ *
+ * One finished flight, env->spare_flight, delays step 4 until the next flight starts, which reuses its thread:
+ * every TLS handshake reads the certificate files, and a new thread for each would add about 5 % to its cost.
+ *
+ * The loop and the thread each hold a reference, and the last one frees the flight. The loop releases an unfinished
+ * flight only when the environment is freed. */
 #include "env/posix/posix_blocking.h"
 
 #include "base/mem.h"
@@ -13,8 +20,8 @@
 #include <pthread.h>
 #include <signal.h>
 
-/* Flights of one function. A further call fails immediately, and its caller retries as after any
- * failed look-up. A cluster has far fewer names. */
+/* The limit on concurrent flights of one function. A further call fails immediately, and its caller retries as after
+ * any failed look-up. A cluster has far fewer names. */
 #define FLIGHTS_MAX 256
 /* Name service modules need some 100 KiB; the default of 8 MiB would exhaust a small RLIMIT_AS. */
 #define STACK_BYTES ((size_t)1 << 20)
@@ -77,6 +84,7 @@ static bool flight_is_done(struct flight *flight)
     return is_done;
 }
 
+/* Blocks until the loop releases the flight. Returns the next flight for this thread, or NULL. */
 static struct flight *flight_await_release(struct flight *flight)
 {
     pthread_mutex_lock(&flight->lock);
@@ -114,6 +122,7 @@ static void flight_release(struct flight *flight, struct flight *next)
     flight_unref(flight);
 }
 
+/* Releases the flight, and lets its thread exit without being joined. */
 static void flight_detach(struct flight *flight)
 {
     if (flight->has_thread) {
@@ -122,7 +131,7 @@ static void flight_detach(struct flight *flight)
     flight_release(flight, NULL);
 }
 
-/* Returns 0 or an errno value. */
+/* Runs the flight on the spare flight's thread, or else on a new one. Returns 0 or an errno value. */
 static int flight_start_thread(struct flight *flight)
 {
     struct flight *spare = flight->env->spare_flight;
@@ -135,6 +144,8 @@ static int flight_start_thread(struct flight *flight)
     return posix__thread_create(&flight->thread, STACK_BYTES, true, flight_main, flight);
 }
 
+/* Returns the unreaped flight with the same function and request, or starts one. A flight that gets no thread
+ * finishes immediately with an error. */
 static struct flight *flight_join_or_start(struct posix_env *env, const char *name, blocking_fn *fn,
                                            struct slice request)
 {
@@ -152,7 +163,7 @@ static struct flight *flight_join_or_start(struct posix_env *env, const char *na
     flight->env = env;
     atomic_init(&flight->refs, 2);
     buf_append_slice(&flight->request, request);
-    (void)buf_cstr(&flight->request);
+    (void)buf_cstr(&flight->request); /* Appends the zero byte that blocking_fn promises. */
     list_init(&flight->calls);
     pthread_mutex_init(&flight->lock, NULL);
     pthread_cond_init(&flight->released, NULL);
@@ -233,7 +244,7 @@ void posix__blocking_fini(struct posix_env *env)
         ASSERT(list_empty(&flight->calls));
         flight_detach(flight);
     }
-    /* The spare's thread is idle, so this is quick, and the client library can be unloaded afterwards. */
+    /* Join the spare flight's thread, so that the client library can be unloaded. It is idle, so this is quick. */
     if (env->spare_flight != NULL) {
         pthread_t thread = env->spare_flight->thread;
         flight_release(env->spare_flight, NULL);

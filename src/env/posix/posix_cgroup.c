@@ -29,8 +29,8 @@ static void read_setting(const char *directory, const char *name, char *out, int
     }
 }
 
-/* An unlimited quota is "max" in v2 and -1 in v1. A fraction is rounded down, because threads that
- * exceed the quota are throttled together with the event loop. */
+/* Returns quota / period in whole CPUs, at least 1. An unlimited quota is "max" in v2 and -1 in v1. A fraction is
+ * rounded down, because threads that exceed the quota are throttled together with the event loop. */
 static uint64_t cpu_quota_of(const char *directory, bool is_v2)
 {
     char text[64];
@@ -57,7 +57,7 @@ static uint64_t memory_max_of(const char *directory, bool is_v2)
     return bytes > 0 ? (uint64_t)bytes : UINT64_MAX;
 }
 
-/* `controller` is "" for cgroup v2. */
+/* Returns the lowest limit of `cgroup` and its ancestors in one hierarchy. `controller` is "" for cgroup v2. */
 static uint64_t lowest_of_ancestors(const char *root, const char *controller, const char *cgroup,
                                     limit_of_fn *limit_of)
 {
@@ -90,6 +90,7 @@ static bool has_controller(char *controllers, const char *wanted)
     return false;
 }
 
+/* Returns the lowest limit in the v2 hierarchy and in the v1 hierarchy of `controller`, or UINT64_MAX. */
 static uint64_t lowest_limit(const char *root, const char *controller, limit_of_fn *limit_of)
 {
     char line[PATH_MAX];

@@ -17,7 +17,8 @@
 #endif
 
 #define FRAMES_MAX 48
-/* The other threads keep serving while the trace is written, and a full pipe or a held lock could block it forever. */
+/* The time limit for writing the trace. The other threads keep serving meanwhile, and a full pipe or a held lock
+ * could block it forever. */
 #define TRACE_SECONDS 2
 #define WRITABLE_MS 100
 
@@ -31,9 +32,10 @@ static const struct {
     {SIGFPE, "fatal signal SIGFPE; stack trace:\n"},
 };
 
-static atomic_int first_signal;
+static atomic_int first_signal; /* The signal of the first thread that crashed, or 0. */
 
-/* The exit status names the signal of the crash. The first process of a container is immune to that signal. */
+/* Raises the signal of the crash again with its default action, so that the exit status names it. _exit() is for
+ * the first process of a container, which is immune to that signal. */
 static void die_of_first_signal(int)
 {
     int signum = atomic_load(&first_signal);
@@ -74,7 +76,8 @@ static void on_crash(int signum)
     die_of_first_signal(signum);
 }
 
-/* The kernel ignores the limit if it pipes dumps to a program; the filter then leaves all memory out. */
+/* Sets RLIMIT_CORE to 0 and clears coredump_filter. The kernel ignores the limit if it pipes dumps to a program;
+ * the filter then leaves all memory out. */
 static void forbid_core_dumps(void)
 {
     struct rlimit limit;
@@ -112,7 +115,7 @@ void posix_handle_crashes(void)
         struct sigaction before;
         const struct sigaction action = {.sa_handler = on_crash};
         int failed = sigaction(crashes[i].signum, NULL, &before);
-        /* A sanitizer's handler gives the better report. */
+        /* Keep an existing handler: a sanitizer's gives the better report. */
         if (failed == 0 && before.sa_handler == SIG_DFL) {
             failed = sigaction(crashes[i].signum, &action, NULL);
         }

@@ -31,8 +31,8 @@ static bool find_mapped_file(uintptr_t address, char *out, size_t cap)
     return is_found;
 }
 
-/* The signal is raised where our own code reads the mapping, never inside malloc() or stdio, so the handler may use
- * both. */
+/* Handles SIGBUS. The signal is raised where our own code reads the mapping, never inside malloc() or stdio, so the
+ * handler may use both. */
 static void on_unreadable(int signum, siginfo_t *info, void *)
 {
     static atomic_flag is_exiting = ATOMIC_FLAG_INIT;

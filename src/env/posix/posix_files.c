@@ -11,28 +11,28 @@
 FALLIBLE posix_files_read(struct disk *disk, struct slice paths, struct buf *contents,
                           struct errbuf *why)
 {
-    enum err first = ERR_OK;
+    enum err first_err = ERR_OK;
     while (paths.len > 0) {
         const char *path = (const char *)paths.data;
-        struct errbuf why_not = {""};
+        struct errbuf file_why = {""};
         enum err err = ERR_OK;
-        size_t at = contents->len;
+        size_t len_offset = contents->len;
         size_t len = 0;
         buf_append(contents, &len, sizeof(len));
         if (path[0] != 0) {
             err = disk == posix_disk()
-                      ? posix_reread_file(path, POSIX_FILES_LEN_MAX, contents, &why_not)
-                      : disk_read_file(disk, path, POSIX_FILES_LEN_MAX, contents, &why_not);
+                      ? posix_reread_file(path, POSIX_FILES_LEN_MAX, contents, &file_why)
+                      : disk_read_file(disk, path, POSIX_FILES_LEN_MAX, contents, &file_why);
         }
         if (err != ERR_OK) {
-            contents->len = at + sizeof(len);
-            first = first != ERR_OK ? first : errf(why, err, "%s", why_not.text);
+            contents->len = len_offset + sizeof(len);
+            first_err = first_err != ERR_OK ? first_err : errf(why, err, "%s", file_why.text);
         }
-        len = contents->len - at - sizeof(len);
-        memcpy(contents->data + at, &len, sizeof(len));
+        len = contents->len - len_offset - sizeof(len);
+        memcpy(contents->data + len_offset, &len, sizeof(len));
         paths = slice_skip(paths, strlen(path) + 1);
     }
-    return first;
+    return first_err;
 }
 
 static enum err read_real_files(struct slice paths, struct buf *contents, struct errbuf *why)
@@ -79,7 +79,7 @@ bool posix_is_missing(const char *path)
     return stat(path, &info) != 0 && errno == ENOENT;
 }
 
-int64_t posix_directory_with(const char *path, const char *extension)
+int64_t posix_directory_inode_if_has(const char *path, const char *extension)
 {
     struct stat info;
     DIR *dir = stat(path, &info) == 0 ? opendir(path) : NULL;

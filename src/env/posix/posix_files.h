@@ -27,6 +27,6 @@ int64_t posix_free_bytes(const char *path);
 bool posix_is_missing(const char *path);
 /* Returns the inode number of a directory that has a file with this extension (".wal"), 0 if the directory or such a
  * file does not exist, and -1 if that is unknown. It may block. */
-int64_t posix_directory_with(const char *path, const char *extension);
+int64_t posix_directory_inode_if_has(const char *path, const char *extension);
 
 #endif

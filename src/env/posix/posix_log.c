@@ -12,16 +12,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Per sink; some 4,000 lines. Further lines are dropped. */
+/* The queue limit of each sink, some 4,000 lines. Further lines are dropped. */
 #define QUEUE_BYTES_MAX ((size_t)1 << 20)
-/* Callers wait for a sink at most this long in one stall, which is half of the default election
- * timeout. The allowance is restored at one part in WAIT_BUDGET_REFILL of the elapsed time, so a sink
- * that is always slow takes at most that share of a caller's time. */
+/* Callers wait for a sink at most this long in one stall, which is half of the default election timeout. The budget
+ * is refilled by the elapsed time divided by WAIT_REFILL_DIVISOR, so a sink that is always slow takes at most that
+ * share of a caller's time. */
 #define WAIT_BUDGET_NS (500 * NS_PER_MS)
-#define WAIT_BUDGET_REFILL 10
+#define WAIT_REFILL_DIVISOR 10
 /* An exit waits this long for all sinks together; lines that are still queued then are lost. */
 #define FLUSH_NS (2 * NS_PER_SEC)
-#define LAST_WORDS_MS 1000
+#define FATAL_MESSAGE_MS 1000 /* how long a fatal message waits for standard error */
 
 struct queued_line {
     struct list link;
@@ -30,6 +30,7 @@ struct queued_line {
     uint8_t text[];
 };
 
+/* The queue and the thread of one sink. */
 struct writer {
     struct log_queue *queue;
     struct log_sink sink;
@@ -37,14 +38,16 @@ struct writer {
 
     /* Under the queue's monitor. */
     struct list lines;
-    size_t bytes; /* of `lines` and the line that is being written */
-    uint64_t queued_count;
+    size_t bytes;          /* of `lines` and the line that is being written */
+    uint64_t queued_count; /* lines ever queued; written_count follows it */
     uint64_t written_count;
     uint64_t unreported_drops;
     mono_ns writing_since; /* 0: the thread is not inside of the sink */
     bool is_reporting;     /* the thread is logging the number of dropped lines */
-    bool is_lagging;       /* callers do not wait until the queue has drained */
-    uint64_t wait_budget_ns;
+    /* Callers do not wait for their lines. Set when the wait budget runs out or the stream is full, and cleared
+     * when the queue has drained. */
+    bool is_lagging;
+    uint64_t wait_budget_ns; /* what remains of WAIT_BUDGET_NS */
     mono_ns refilled_at;
 };
 
@@ -69,9 +72,9 @@ static __thread bool is_writer_thread;
 static void write_fully(int fd, struct slice bytes)
 {
     while (bytes.len > 0) {
-        ssize_t put = write(fd, bytes.data, bytes.len);
-        if (put >= 0) {
-            bytes = slice_skip(bytes, (size_t)put);
+        ssize_t written = write(fd, bytes.data, bytes.len);
+        if (written >= 0) {
+            bytes = slice_skip(bytes, (size_t)written);
         } else if (errno == EAGAIN) { /* the descriptor was inherited with O_NONBLOCK */
             (void)poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, -1);
         } else if (errno != EINTR) {
@@ -108,7 +111,7 @@ static bool is_known_to_block(const struct log_sink *sink)
 
 /* ---- the writer thread ----------------------------------------------------------------------- */
 
-/* Called inside of the monitor, which it leaves meanwhile. */
+/* Passes the oldest line to the sink. The caller holds the monitor, which is released during the write. */
 static void write_next(struct writer *writer)
 {
     struct posix_monitor *monitor = writer->queue->monitor;
@@ -125,7 +128,7 @@ static void write_next(struct writer *writer)
     posix_monitor_notify(monitor);
 }
 
-/* Called inside of the monitor, which it leaves meanwhile. */
+/* Logs the number of dropped lines. The caller holds the monitor, which is released meanwhile. */
 static void report_drops(struct writer *writer)
 {
     struct log_queue *queue = writer->queue;
@@ -180,19 +183,19 @@ static FALLIBLE start_writers(struct log_queue *queue, struct errbuf *why)
 
 /* ---- logging --------------------------------------------------------------------------------- */
 
-/* Waits inside of the monitor for the last queued line. A wait for the writer thread to get a
- * processor does not make the sink lag; only time inside of the sink does. */
+/* Waits, with the monitor held, until the last queued line is written or the wait budget runs out. Only time that
+ * the writer spends in the sink is charged to the budget, not time in which it waits for a CPU. */
 static void await_written(struct writer *writer)
 {
     uint64_t number = writer->queued_count;
     mono_ns now = posix__now();
-    uint64_t refilled = writer->wait_budget_ns + (now - writer->refilled_at) / WAIT_BUDGET_REFILL;
+    uint64_t refilled = writer->wait_budget_ns + (now - writer->refilled_at) / WAIT_REFILL_DIVISOR;
     writer->wait_budget_ns = MIN(refilled, WAIT_BUDGET_NS);
     writer->refilled_at = now;
     while (writer->written_count < number && !writer->is_lagging && !writer->queue->is_closing) {
         mono_ns before = now;
         bool was_writing = writer->writing_since != 0;
-        /* The step is short because the writer does not notify when it enters the sink. */
+        /* Check every 5 ms, because the writer does not notify when it enters the sink. */
         posix_monitor_wait(writer->queue->monitor, now + 5 * NS_PER_MS);
         now = posix__now();
         uint64_t spent_ns = was_writing ? now - before : 0;
@@ -201,6 +204,8 @@ static void await_written(struct writer *writer)
     }
 }
 
+/* Replaces the real sink: queues the line and waits for it, or drops it if the queue is full. Before the writer
+ * thread starts, it writes directly if it can. */
 static void enqueue_line(void *ctx, enum log_level level, struct slice text)
 {
     struct writer *writer = ctx;
@@ -253,7 +258,8 @@ static bool is_drained(const struct log_queue *queue)
     return true;
 }
 
-/* Waits inside of the monitor. Returns false if the deadline has passed. */
+/* Waits, with the monitor held, until all lines are written, and starts the writer threads if necessary. Returns
+ * false if that fails or the deadline passes. */
 static bool await_drained(struct log_queue *queue, mono_ns deadline)
 {
     bool has_time = true;
@@ -279,11 +285,12 @@ static void flush_open_queues(void)
     pthread_mutex_unlock(&open_queues_lock);
 }
 
-/* The text is shorter than PIPE_BUF, so a writable pipe takes it without blocking. */
-static void write_last_words(const char *text)
+/* Flushes the queues, and then prints the message of fatal() or a failed ASSERT. The text is shorter than PIPE_BUF,
+ * so a writable pipe takes it without blocking. */
+static void write_fatal_message(const char *text)
 {
     flush_open_queues();
-    if (becomes_writable(STDERR_FILENO, LAST_WORDS_MS)) {
+    if (becomes_writable(STDERR_FILENO, FATAL_MESSAGE_MS)) {
         write_fully(STDERR_FILENO, slice_str(text));
     }
 }
@@ -292,7 +299,7 @@ static void install_exit_hooks(void)
 {
     int failed = atexit(flush_open_queues);
     ASSERT(failed == 0);
-    last_words_hook_set(write_last_words);
+    last_words_hook_set(write_fatal_message);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
@@ -359,7 +366,7 @@ FALLIBLE posix_log_copy_owner(const char *from, const char *to, struct errbuf *w
     if (stat(from, &old) != 0) {
         return errf(why, ERR_IO, "stat %s: %s", from, strerror(errno));
     }
-    /* Only root can give a file away. */
+    /* Only root can change the owner, so fall back to changing just the group. */
     if (chown(to, old.st_uid, old.st_gid) != 0 && chown(to, (uid_t)-1, old.st_gid) != 0) {
         return errf(why, ERR_IO, "chown %s: %s", to, strerror(errno));
     }

@@ -1,3 +1,5 @@
+/* A check runs one reverse look-up (address to names) and a forward look-up (name to addresses) for each name that
+ * is not a wildcard. It ends at the first match, or when all look-ups have finished. */
 #include "env/posix/posix_names.h"
 
 #include "env/posix/posix.h"
@@ -19,9 +21,9 @@ struct forward_lookup {
 
 struct name_check {
     struct env *env;
-    struct in6_addr address; /* IPv4 is mapped */
-    struct buf names;
-    size_t next; /* offset in `names` of the first one that has not been looked up */
+    struct in6_addr address; /* an IPv4 address is stored IPv4-mapped */
+    struct buf names;        /* the certificate's names, each followed by a zero byte */
+    size_t next;             /* offset in `names` of the first one that has not been looked up */
     struct blocking_call *reverse;
     struct forward_lookup forward[FORWARD_MAX];
     struct errbuf why;
@@ -64,11 +66,12 @@ static enum err lookup_names(struct slice address, struct buf *response, struct 
     return err;
 }
 
-static bool has_name(const struct name_check *check, const char *name)
+/* Returns true if `name` equals one of the certificate's names, or ends in the suffix of a wildcard. */
+static bool matches_certificate(const struct name_check *check, const char *name)
 {
     size_t name_len = strlen(name);
-    for (size_t at = 0; at < check->names.len;) {
-        const char *pattern = (const char *)check->names.data + at;
+    for (size_t offset = 0; offset < check->names.len;) {
+        const char *pattern = (const char *)check->names.data + offset;
         bool is_wildcard = is_wildcard_name(pattern);
         const char *suffix = is_wildcard ? pattern + 1 : pattern;
         size_t len = strlen(suffix);
@@ -76,7 +79,7 @@ static bool has_name(const struct name_check *check, const char *name)
             strcasecmp(name + name_len - len, suffix) == 0) {
             return true;
         }
-        at += strlen(pattern) + 1;
+        offset += strlen(pattern) + 1;
     }
     return false;
 }
@@ -102,6 +105,7 @@ static bool start_lookups(struct name_check *check)
     return is_waiting;
 }
 
+/* Starts further look-ups, or frees the check and reports its result if a name matched or none is left. */
 static void after_lookup(struct name_check *check, bool is_match, enum err err, const char *why)
 {
     if (err != ERR_OK) {
@@ -121,9 +125,10 @@ static void on_forward(enum err err, struct slice response, const char *why, voi
     struct forward_lookup *slot = ctx;
     bool is_match = false;
     slot->call = NULL;
-    for (size_t at = 0; at < response.len && !is_match; at += sizeof(union posix_addr)) {
+    for (size_t offset = 0; offset < response.len && !is_match;
+         offset += sizeof(union posix_addr)) {
         union posix_addr found;
-        memcpy(&found, response.data + at, sizeof(found));
+        memcpy(&found, response.data + offset, sizeof(found));
         struct in6_addr address =
             found.any.sa_family == AF_INET ? map_ipv4(found.in.sin_addr) : found.in6.sin6_addr;
         is_match = memcmp(&address, &slot->check->address, sizeof(address)) == 0;
@@ -136,10 +141,10 @@ static void on_reverse(enum err err, struct slice response, const char *why, voi
     struct name_check *check = ctx;
     bool is_match = false;
     check->reverse = NULL;
-    for (size_t at = 0; at < response.len && !is_match;) {
-        const char *name = (const char *)response.data + at;
-        is_match = has_name(check, name);
-        at += strlen(name) + 1;
+    for (size_t offset = 0; offset < response.len && !is_match;) {
+        const char *name = (const char *)response.data + offset;
+        is_match = matches_certificate(check, name);
+        offset += strlen(name) + 1;
     }
     after_lookup(check, is_match, err, why);
 }

@@ -1,15 +1,23 @@
-/* The I/O threads share one edge-triggered epoll set and one queue of sockets that have work.
+/* The I/O threads share one edge-triggered epoll set and one queue of sockets that have work. An io_pool holds the
+ * threads; a `struct offload` is one socket that the loop has handed over to them.
  *
  *   loop thread                               any I/O thread
- *   offload_write(), offload_read() --queue--> serve(): one write and one read, without the lock
+ *   offload_write(), offload_read() --queue--> transfer(): one write and one read, without the lock
  *   posix__offload_reap() <-----------ready--- publishes the results
  *
- * Wake-ups are the main cost, so both directions avoid them. The loop signals `kick` once per
- * iteration, just before it polls, and a woken thread wakes the next one if work is left. A thread
- * wakes the loop only while the loop waits, and not for a write that nobody awaits. Nothing spins.
+ * Wake-ups are the main cost, so both directions avoid them, and nothing spins. unlock_and_wake() decides on both.
+ * The loop calls it once per iteration, just before it polls, and a thread before each system call.
+ *
+ *   wakes      if                                          a second wake-up is prevented by
+ *   a thread   `queue` has sockets and a thread is idle    setting is_thread_wake_pending
+ *   the loop   has_urgent_result and is_loop_waiting       clearing is_loop_waiting
+ *
+ * These results are urgent: input or a read error while the owner wants to read, a short or failed write, and a
+ * complete write for which the owner set wakes_loop_after_write. Others stay in `ready` until the loop wakes
+ * anyway.
  *
  * Invariants:
- * 1. A socket is in `queue` only while no thread serves it.
+ * 1. A socket is in `queue` only while no thread is using it.
  * 2. `may_read` and `may_write` are cleared before the system call and set by every later edge, so
  *    no edge is lost. A spurious edge costs one call that returns EAGAIN.
  * 3. An epoll event names a slot instead of a pointer, because it may outlive its offload. */
@@ -29,13 +37,14 @@
 
 /* Further busy sockets stay with the loop until a slot is free. */
 #define SLOT_COUNT 4096
-#define KICK_SLOT SLOT_COUNT
+#define WAKE_SLOT SLOT_COUNT /* Marks the epoll event of wake_fd. */
 #define READ_LEN ((size_t)64 * 1024)
-/* This is as much as the loop reads from one socket in one iteration. */
-#define AHEAD_MAX ((size_t)256 * 1024)
-/* Above this total, each socket still gets AHEAD_MIN, so paused sockets cannot starve the others. */
-#define AHEAD_TOTAL_MAX ((size_t)16 * 1024 * 1024)
-#define AHEAD_MIN ((size_t)16 * 1024)
+/* The read-ahead limit of a socket: as much as the loop reads from one socket in one iteration. */
+#define READ_AHEAD_MAX ((size_t)256 * 1024)
+/* Once all sockets together hold this much, the limit falls to READ_AHEAD_MIN and not to 0, so that paused sockets
+ * cannot starve the others. */
+#define READ_AHEAD_TOTAL_MAX ((size_t)16 * 1024 * 1024)
+#define READ_AHEAD_MIN ((size_t)16 * 1024)
 /* A transfer of this size costs the loop several times as much as handing it over. */
 #define HEAVY_LEN ((size_t)16 * 1024)
 /* A saturated loop also hands over smaller transfers if they are batches of this size, or this many
@@ -44,17 +53,18 @@
 #define TRANSFERS_MANY 6
 #define EVENTS_MAX 64
 /* A busy thread checks for events after this many sockets. */
-#define SERVES_MAX 16
+#define SOCKETS_PER_POLL 16
 /* The loop, the WAL and the backend need CPUs too, and one loop cannot feed more threads than this. */
 #define DEFAULT_CPUS_MIN 4
 #define DEFAULT_THREADS_MAX 4
 
 enum write_state {
     WRITE_NONE,
-    WRITE_REQUESTED,
-    WRITE_DONE,
+    WRITE_REQUESTED, /* From offload_write() until a thread has made the call. */
+    WRITE_DONE,      /* Until offload_written() takes the result. */
 };
 
+/* The bytes of one read, until offload_read() takes them. */
 struct input {
     struct list link;
     uint8_t *data;
@@ -62,9 +72,9 @@ struct input {
 };
 
 struct offload {
-    struct posix_offload *pool;
-    struct sock *sock;         /* The outermost socket, which may encrypt. */
-    struct posix_sock *system; /* The socket at the bottom of `sock`. */
+    struct io_pool *pool;
+    struct sock *sock;           /* The outermost socket, which may encrypt. */
+    struct posix_sock *raw_sock; /* The socket at the bottom of `sock`. */
     uint32_t slot;
     offload_fn *fn;
     void *ctx;
@@ -72,16 +82,16 @@ struct offload {
     /* The pool's lock protects the rest. */
     struct list queue_link;
     struct list ready_link;
-    bool is_served; /* A thread uses the socket. */
-    bool is_recalled;
-    bool wants_read;
-    bool may_read;
-    bool is_ending; /* A FIN or reset has arrived, and no further edge will announce it. */
+    bool is_in_use;         /* A thread is reading or writing the socket. */
+    bool is_being_recalled; /* offload_recall() has begun: do not queue the socket again. */
+    bool wants_read;        /* Set by offload_want_read(). */
+    bool may_read;          /* The socket may be readable (invariant 2). */
+    bool has_hangup;        /* A FIN or reset has arrived, and no further edge will announce it. */
     struct list inputs;
-    size_t input_cost; /* The bytes of `inputs`, including their overhead. */
-    enum err read_err; /* It follows `inputs`; ERR_AGAIN while the stream has not ended. */
-    bool may_write;
-    bool is_write_awaited;
+    size_t buffered_bytes; /* The bytes of `inputs`, including their overhead. */
+    enum err read_err;     /* Reported after `inputs`; ERR_AGAIN while the stream has not ended. */
+    bool may_write;        /* The socket may be writable (invariant 2). */
+    bool wakes_loop_after_write; /* Even a complete write is an urgent result. */
     enum write_state write_state;
     const struct iov *iov;
     size_t iov_count;
@@ -90,17 +100,18 @@ struct offload {
 };
 
 struct io_thread {
-    struct posix_offload *pool;
+    struct io_pool *pool;
     pthread_t id;
     uint8_t buffer[READ_LEN];
 };
 
-struct posix_offload {
+struct io_pool {
     struct posix_env *env;
+    /* The two test switches of offload_options. */
     bool is_forced;
-    bool is_restless;
+    bool recalls_eagerly;
     int epoll_fd;
-    int kick_fd; /* An eventfd that is never read: each write is an edge that wakes one thread. */
+    int wake_fd; /* An eventfd that is never read: each write is an edge that wakes one thread. */
     struct io_thread *threads;
     unsigned thread_count;
 
@@ -117,16 +128,16 @@ struct posix_offload {
 
     /* The lock protects the rest. */
     pthread_mutex_t lock;
-    pthread_cond_t served; /* A thread has left a socket that is being recalled. */
+    pthread_cond_t transfer_done; /* A thread has finished with a socket that is being recalled. */
     struct offload *slots[SLOT_COUNT];
-    struct list queue;
-    struct list ready;
-    unsigned idle_count; /* Threads that wait in epoll. */
-    bool is_kicked;      /* An idle thread is about to wake up. */
-    bool is_urgent;      /* The loop must not wait before it has reaped `ready`. */
-    bool is_loop_waiting;
+    struct list queue;           /* Sockets with a read or write to make. */
+    struct list ready;           /* Sockets with a result for the loop. */
+    unsigned idle_count;         /* Threads that wait in epoll. */
+    bool is_thread_wake_pending; /* An idle thread is about to wake up. */
+    bool has_urgent_result;      /* The loop must not wait before it has reaped `ready`. */
+    bool is_loop_waiting;        /* The loop may be blocked in its poll, and has not been woken. */
     bool is_closing;
-    size_t input_cost;
+    size_t buffered_bytes;
     uint64_t received_bytes;
     uint64_t sent_bytes;
 };
@@ -134,14 +145,15 @@ struct posix_offload {
 /* ---- scheduling; the lock is held ------------------------------------------------------------ */
 
 /* Returns how many bytes the next read may take; 0 if no read is due. */
-static size_t read_len(const struct offload *offload)
+static size_t next_read_len(const struct offload *offload)
 {
-    size_t limit = offload->pool->input_cost < AHEAD_TOTAL_MAX ? AHEAD_MAX : AHEAD_MIN;
+    size_t limit =
+        offload->pool->buffered_bytes < READ_AHEAD_TOTAL_MAX ? READ_AHEAD_MAX : READ_AHEAD_MIN;
     if (!offload->wants_read || !offload->may_read || offload->read_err != ERR_AGAIN ||
-        offload->input_cost + AHEAD_MIN > limit) {
+        offload->buffered_bytes + READ_AHEAD_MIN > limit) {
         return 0;
     }
-    size_t room = limit - offload->input_cost;
+    size_t room = limit - offload->buffered_bytes;
     return MIN(room, READ_LEN);
 }
 
@@ -155,41 +167,44 @@ static bool has_input(const struct offload *offload)
     return !list_empty(&offload->inputs) || offload->read_err != ERR_AGAIN;
 }
 
+/* Queues the socket for the threads if it has a read or write to make. */
 static void schedule(struct offload *offload)
 {
-    if (!offload->is_served && !offload->is_recalled && list_empty(&offload->queue_link) &&
-        (is_write_due(offload) || read_len(offload) > 0)) {
+    if (!offload->is_in_use && !offload->is_being_recalled && list_empty(&offload->queue_link) &&
+        (is_write_due(offload) || next_read_len(offload) > 0)) {
         list_add_tail(&offload->pool->queue, &offload->queue_link);
     }
 }
 
+/* Lists the socket for a callback in the next posix__offload_reap(). */
 static void mark_ready(struct offload *offload, bool is_urgent)
 {
     if (list_empty(&offload->ready_link)) {
         list_add_tail(&offload->pool->ready, &offload->ready_link);
     }
-    offload->pool->is_urgent |= is_urgent;
+    offload->pool->has_urgent_result |= is_urgent;
 }
 
-static void kick(const struct posix_offload *pool)
+static void wake_one_thread(const struct io_pool *pool)
 {
-    int failed = eventfd_write(pool->kick_fd, 1);
+    int failed = eventfd_write(pool->wake_fd, 1);
     ASSERT(failed == 0);
 }
 
 /* Releases the lock, and then wakes a thread and the loop if they have work. */
-static void unlock_and_wake(struct posix_offload *pool)
+static void unlock_and_wake(struct io_pool *pool)
 {
-    bool wakes_thread = !list_empty(&pool->queue) && pool->idle_count > 0 && !pool->is_kicked;
-    bool wakes_loop = pool->is_urgent && pool->is_loop_waiting;
-    pool->is_kicked |= wakes_thread;
+    bool wakes_thread =
+        !list_empty(&pool->queue) && pool->idle_count > 0 && !pool->is_thread_wake_pending;
+    bool wakes_loop = pool->has_urgent_result && pool->is_loop_waiting;
+    pool->is_thread_wake_pending |= wakes_thread;
     pool->is_loop_waiting &= !wakes_loop;
     pthread_mutex_unlock(&pool->lock);
     if (wakes_loop) {
         env_wake(&pool->env->env);
     }
     if (wakes_thread) {
-        kick(pool);
+        wake_one_thread(pool);
     }
 }
 
@@ -206,8 +221,9 @@ static void publish_write(struct offload *offload, enum err err, size_t len)
     offload->written = err == ERR_OK ? len : 0;
     offload->pool->sent_bytes += offload->written;
     bool is_complete = offload->written == total;
+    /* After a short write the socket is full, and the next write waits for an edge. */
     offload->may_write |= is_complete;
-    mark_ready(offload, offload->is_write_awaited || !is_complete);
+    mark_ready(offload, offload->wakes_loop_after_write || !is_complete);
 }
 
 static void publish_read(struct offload *offload, enum err err, struct input *input,
@@ -215,11 +231,11 @@ static void publish_read(struct offload *offload, enum err err, struct input *in
 {
     if (input != NULL) {
         list_add_tail(&offload->inputs, &input->link);
-        offload->input_cost += sizeof(*input) + input->len;
-        offload->pool->input_cost += sizeof(*input) + input->len;
+        offload->buffered_bytes += sizeof(*input) + input->len;
+        offload->pool->buffered_bytes += sizeof(*input) + input->len;
         offload->pool->received_bytes += input->len;
-        /* A short read has emptied the socket. */
-        offload->may_read |= input->len == read_max || offload->is_ending;
+        /* Read again only after a full read, or to get the end of the stream: a short read has emptied the socket. */
+        offload->may_read |= input->len == read_max || offload->has_hangup;
     } else {
         offload->read_err = err;
     }
@@ -228,7 +244,7 @@ static void publish_read(struct offload *offload, enum err err, struct input *in
     }
 }
 
-/* The bytes move to an allocation of their own size, and the thread's buffer is cleared because they
+/* Reads once, and copies the bytes into an allocation of their own size. The thread's buffer is cleared, because it
  * may contain a password. */
 static enum err read_input(struct io_thread *thread, struct sock *sock, size_t read_max,
                            struct input **out)
@@ -242,12 +258,12 @@ static enum err read_input(struct io_thread *thread, struct sock *sock, size_t r
 }
 
 /* Makes one write and one read, as far as they are due. The lock is released meanwhile. */
-static void serve(struct io_thread *thread, struct offload *offload)
+static void transfer(struct io_thread *thread, struct offload *offload)
 {
-    struct posix_offload *pool = thread->pool;
+    struct io_pool *pool = thread->pool;
     bool writes = is_write_due(offload);
-    size_t read_max = read_len(offload);
-    offload->is_served = true;
+    size_t read_max = next_read_len(offload);
+    offload->is_in_use = true;
     offload->may_write &= !writes;
     offload->may_read &= read_max == 0;
     unlock_and_wake(pool);
@@ -265,31 +281,32 @@ static void serve(struct io_thread *thread, struct offload *offload)
     if (read_max > 0) {
         publish_read(offload, read_err, input, read_max);
     }
-    offload->is_served = false;
+    offload->is_in_use = false;
     schedule(offload);
-    if (offload->is_recalled) {
-        pthread_cond_signal(&pool->served);
+    if (offload->is_being_recalled) {
+        pthread_cond_signal(&pool->transfer_done);
     }
 }
 
-static void note_event(struct posix_offload *pool, const struct epoll_event *event)
+static void note_event(struct io_pool *pool, const struct epoll_event *event)
 {
-    if (event->data.u32 == KICK_SLOT) {
-        pool->is_kicked = false;
+    if (event->data.u32 == WAKE_SLOT) {
+        pool->is_thread_wake_pending = false;
         return;
     }
     struct offload *offload = pool->slots[event->data.u32];
     if (offload != NULL) {
-        bool is_ending = (event->events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
-        offload->is_ending |= is_ending;
-        offload->may_read |= is_ending || (event->events & EPOLLIN) != 0;
-        offload->may_write |= is_ending || (event->events & EPOLLOUT) != 0;
+        bool has_hangup = (event->events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
+        offload->has_hangup |= has_hangup;
+        offload->may_read |= has_hangup || (event->events & EPOLLIN) != 0;
+        offload->may_write |= has_hangup || (event->events & EPOLLOUT) != 0;
         schedule(offload);
     }
 }
 
-/* Waits only if the queue is empty. The lock is released meanwhile. */
-static void collect_events(struct posix_offload *pool)
+/* Takes events from epoll and queues their sockets. Blocks only if the queue is empty. The lock is released
+ * meanwhile. */
+static void collect_events(struct io_pool *pool)
 {
     struct epoll_event events[EVENTS_MAX];
     bool is_idle = list_empty(&pool->queue);
@@ -307,26 +324,26 @@ static void collect_events(struct posix_offload *pool)
 static void *run_io_thread(void *ctx)
 {
     struct io_thread *thread = ctx;
-    struct posix_offload *pool = thread->pool;
+    struct io_pool *pool = thread->pool;
     char name[16];
     snprintf(name, sizeof(name), "io-%u", (unsigned)(thread - pool->threads) + 1);
     pthread_setname_np(pthread_self(), name);
     pthread_mutex_lock(&pool->lock);
     while (!pool->is_closing) {
         collect_events(pool);
-        for (unsigned i = 0; i < SERVES_MAX && !list_empty(&pool->queue); i++) {
-            serve(thread, CONTAINER_OF(list_pop(&pool->queue), struct offload, queue_link));
+        for (unsigned i = 0; i < SOCKETS_PER_POLL && !list_empty(&pool->queue); i++) {
+            transfer(thread, CONTAINER_OF(list_pop(&pool->queue), struct offload, queue_link));
         }
     }
     pthread_mutex_unlock(&pool->lock);
-    kick(pool); /* Each exiting thread wakes the next. */
+    wake_one_thread(pool); /* Each exiting thread wakes the next. */
     return NULL;
 }
 
 /* ---- the pool -------------------------------------------------------------------------------- */
 
 /* Returns an errno value. */
-static int start_threads(struct posix_offload *pool, unsigned count)
+static int start_threads(struct io_pool *pool, unsigned count)
 {
     int failed = 0;
     pool->threads = mem_array(count, sizeof(*pool->threads));
@@ -340,12 +357,12 @@ static int start_threads(struct posix_offload *pool, unsigned count)
 }
 
 /* Returns an errno value. */
-static int open_descriptors(struct posix_offload *pool)
+static int open_descriptors(struct io_pool *pool)
 {
-    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.u32 = KICK_SLOT};
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.u32 = WAKE_SLOT};
     pool->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
-    pool->kick_fd = pool->epoll_fd < 0 ? -1 : eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (pool->kick_fd < 0 || epoll_ctl(pool->epoll_fd, EPOLL_CTL_ADD, pool->kick_fd, &event) != 0) {
+    pool->wake_fd = pool->epoll_fd < 0 ? -1 : eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (pool->wake_fd < 0 || epoll_ctl(pool->epoll_fd, EPOLL_CTL_ADD, pool->wake_fd, &event) != 0) {
         return errno;
     }
     return 0;
@@ -360,13 +377,13 @@ enum err posix_offload_open(struct env *env, const struct offload_options *optio
     if (options->threads == 0) {
         return ERR_OK;
     }
-    struct posix_offload *pool = NEW(struct posix_offload);
+    struct io_pool *pool = NEW(struct io_pool);
     posix->offload = pool;
     pool->env = posix;
     pool->is_forced = options->is_forced;
-    pool->is_restless = options->is_restless;
+    pool->recalls_eagerly = options->recalls_eagerly;
     pthread_mutex_init(&pool->lock, NULL);
-    pthread_cond_init(&pool->served, NULL);
+    pthread_cond_init(&pool->transfer_done, NULL);
     list_init(&pool->queue);
     list_init(&pool->ready);
     int failed = open_descriptors(pool);
@@ -392,7 +409,7 @@ unsigned posix_offload_default_threads(unsigned cpus)
 
 static void collect_offload_metrics(void *ctx)
 {
-    struct posix_offload *pool = ctx;
+    struct io_pool *pool = ctx;
     metric_set(pool->connections_metric, pool->offload_count);
     metric_set(pool->moves_metric, (double)pool->started_count);
     pthread_mutex_lock(&pool->lock);
@@ -403,7 +420,7 @@ static void collect_offload_metrics(void *ctx)
 
 void posix_offload_metrics(struct env *env, struct metrics *metrics)
 {
-    struct posix_offload *pool = CONTAINER_OF(env, struct posix_env, env)->offload;
+    struct io_pool *pool = CONTAINER_OF(env, struct posix_env, env)->offload;
     struct metric *threads =
         metrics_gauge(metrics, "etcdc_io_threads", "Number of threads for socket I/O and TLS.", "");
     struct metric *connections =
@@ -426,9 +443,11 @@ void posix_offload_metrics(struct env *env, struct metrics *metrics)
     }
 }
 
+/* Runs just before the loop polls, and wakes a thread for the work of this iteration. Returns whether the poll may
+ * block: `may_wait`, unless an urgent result is ready. */
 bool posix__offload_submit(struct posix_env *env, bool may_wait)
 {
-    struct posix_offload *pool = env->offload;
+    struct io_pool *pool = env->offload;
     if (pool == NULL) {
         return may_wait;
     }
@@ -438,16 +457,17 @@ bool posix__offload_submit(struct posix_env *env, bool may_wait)
         return may_wait;
     }
     pthread_mutex_lock(&pool->lock);
-    may_wait = may_wait && !pool->is_urgent;
+    may_wait = may_wait && !pool->has_urgent_result;
     pool->is_loop_waiting = may_wait;
     unlock_and_wake(pool);
     return may_wait;
 }
 
-/* A callback may recall any socket, which also removes it from the batch. */
+/* Runs the callback of each socket in `ready`. A callback may recall any socket, which also removes it from the
+ * batch. */
 void posix__offload_reap(struct posix_env *env)
 {
-    struct posix_offload *pool = env->offload;
+    struct io_pool *pool = env->offload;
     struct list batch;
     if (pool == NULL || pool->offload_count == 0) {
         return;
@@ -455,7 +475,7 @@ void posix__offload_reap(struct posix_env *env)
     list_init(&batch);
     pthread_mutex_lock(&pool->lock);
     pool->is_loop_waiting = false;
-    pool->is_urgent = false;
+    pool->has_urgent_result = false;
     list_splice(&batch, &pool->ready);
     for (struct list *node = list_pop(&batch); node != NULL; node = list_pop(&batch)) {
         const struct offload *offload = CONTAINER_OF(node, struct offload, ready_link);
@@ -463,9 +483,10 @@ void posix__offload_reap(struct posix_env *env)
         pthread_mutex_unlock(&pool->lock);
         offload->fn(offload->ctx);
         pthread_mutex_lock(&pool->lock);
-        struct offload *left = pool->slots[slot];
-        if (left != NULL && left->wants_read && has_input(left)) {
-            mark_ready(left, true);
+        /* Look the socket up again, because the callback may have freed it. Unread input gets another callback. */
+        struct offload *remaining = pool->slots[slot];
+        if (remaining != NULL && remaining->wants_read && has_input(remaining)) {
+            mark_ready(remaining, true);
         }
     }
     pthread_mutex_unlock(&pool->lock);
@@ -473,7 +494,7 @@ void posix__offload_reap(struct posix_env *env)
 
 void posix__offload_fini(struct posix_env *env)
 {
-    struct posix_offload *pool = env->offload;
+    struct io_pool *pool = env->offload;
     if (pool == NULL) {
         return;
     }
@@ -482,18 +503,18 @@ void posix__offload_fini(struct posix_env *env)
     pool->is_closing = true;
     pthread_mutex_unlock(&pool->lock);
     if (pool->thread_count > 0) {
-        kick(pool);
+        wake_one_thread(pool);
     }
     for (unsigned i = 0; i < pool->thread_count; i++) {
         pthread_join(pool->threads[i].id, NULL);
     }
-    if (pool->kick_fd >= 0) {
-        close(pool->kick_fd);
+    if (pool->wake_fd >= 0) {
+        close(pool->wake_fd);
     }
     if (pool->epoll_fd >= 0) {
         close(pool->epoll_fd);
     }
-    pthread_cond_destroy(&pool->served);
+    pthread_cond_destroy(&pool->transfer_done);
     pthread_mutex_destroy(&pool->lock);
     mem_free(pool->threads);
     mem_free(pool);
@@ -504,32 +525,33 @@ void posix__offload_fini(struct posix_env *env)
 
 enum offload_advice offload_advise(struct sock *sock, size_t len)
 {
-    const struct posix_sock *system = posix__sock_below(sock);
-    const struct posix_env *env = system == NULL ? NULL : system->net->env;
+    const struct posix_sock *raw_sock = posix__sock_below(sock);
+    const struct posix_env *env = raw_sock == NULL ? NULL : raw_sock->net->env;
     if (env == NULL || env->offload == NULL) {
         return OFFLOAD_NO;
     }
-    struct posix_offload *pool = env->offload;
+    struct io_pool *pool = env->offload;
     if (pool->is_forced) {
         /* The length stands in for a random number, so that the loop makes some transfers, too. */
-        return pool->is_restless && len % 3 == 0 ? OFFLOAD_NO : OFFLOAD_NOW;
+        return pool->recalls_eagerly && len % 3 == 0 ? OFFLOAD_NO : OFFLOAD_NOW;
     }
     pool->transfer_count++;
     bool is_concurrent =
         len >= BATCH_LEN || pool->transfer_count >= TRANSFERS_MANY || pool->had_many_transfers;
+    /* The loop is saturated if it works for more than 75 % of the time. */
     bool is_saturated = env->worked_ns > 3 * env->waited_ns;
     return len >= HEAVY_LEN || (is_saturated && is_concurrent) ? OFFLOAD_IF_MANY : OFFLOAD_NO;
 }
 
 struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx)
 {
-    struct posix_sock *system = posix__sock_below(sock);
-    struct posix_offload *pool = system == NULL ? NULL : system->net->env->offload;
+    struct posix_sock *raw_sock = posix__sock_below(sock);
+    struct io_pool *pool = raw_sock == NULL ? NULL : raw_sock->net->env->offload;
     if (pool == NULL || pool->offload_count == SLOT_COUNT) {
         return NULL;
     }
-    ASSERT(!system->is_offloaded);
-    ASSERT(!system->want_read);
+    ASSERT(!raw_sock->is_offloaded);
+    ASSERT(!raw_sock->want_read);
     /* Only the loop changes the slots, so it may read them without the lock. */
     while (pool->slots[pool->next_slot] != NULL) {
         pool->next_slot = (pool->next_slot + 1) % SLOT_COUNT;
@@ -537,7 +559,7 @@ struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx)
     struct offload *offload = NEW(struct offload);
     *offload = (struct offload){.pool = pool,
                                 .sock = sock,
-                                .system = system,
+                                .raw_sock = raw_sock,
                                 .slot = pool->next_slot,
                                 .fn = fn,
                                 .ctx = ctx,
@@ -547,9 +569,9 @@ struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx)
     list_init(&offload->queue_link);
     list_init(&offload->ready_link);
     list_init(&offload->inputs);
-    system->want_write = false;
-    system->is_offloaded = true;
-    posix__sock_watch(system);
+    raw_sock->want_write = false;
+    raw_sock->is_offloaded = true;
+    posix__sock_watch(raw_sock);
     pool->offload_count++;
     pool->started_count++;
     pthread_mutex_lock(&pool->lock);
@@ -557,15 +579,15 @@ struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx)
     pthread_mutex_unlock(&pool->lock);
     struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
                                 .data.u32 = offload->slot};
-    if (epoll_ctl(pool->epoll_fd, EPOLL_CTL_ADD, system->fd, &event) != 0) {
+    if (epoll_ctl(pool->epoll_fd, EPOLL_CTL_ADD, raw_sock->fd, &event) != 0) {
         offload_recall(&offload); /* The user's epoll watches are exhausted. */
     }
     return offload;
 }
 
-bool offload_is_restless(const struct offload *offload)
+bool offload_recalls_eagerly(const struct offload *offload)
 {
-    return offload->pool->is_restless;
+    return offload->pool->recalls_eagerly;
 }
 
 void offload_want_read(struct offload *offload, bool wanted)
@@ -589,8 +611,8 @@ enum err offload_read(struct offload *offload, uint8_t **data_out, size_t *len_o
         return err;
     }
     struct input *input = CONTAINER_OF(node, struct input, link);
-    offload->input_cost -= sizeof(*input) + input->len;
-    offload->pool->input_cost -= sizeof(*input) + input->len;
+    offload->buffered_bytes -= sizeof(*input) + input->len;
+    offload->pool->buffered_bytes -= sizeof(*input) + input->len;
     schedule(offload);
     pthread_mutex_unlock(&offload->pool->lock);
     *data_out = input->data;
@@ -599,25 +621,25 @@ enum err offload_read(struct offload *offload, uint8_t **data_out, size_t *len_o
     return ERR_OK;
 }
 
-void offload_write(struct offload *offload, const struct iov *iov, size_t count, bool is_awaited)
+void offload_write(struct offload *offload, const struct iov *iov, size_t count, bool wakes_loop)
 {
     ASSERT(count <= OFFLOAD_IOV_MAX);
     pthread_mutex_lock(&offload->pool->lock);
     ASSERT(offload->write_state == WRITE_NONE);
     offload->write_state = WRITE_REQUESTED;
-    offload->is_write_awaited = is_awaited;
+    offload->wakes_loop_after_write = wakes_loop;
     offload->iov = iov;
     offload->iov_count = count;
     schedule(offload);
     pthread_mutex_unlock(&offload->pool->lock);
 }
 
-bool offload_written(struct offload *offload, bool is_awaited, enum err *err_out, size_t *len_out)
+bool offload_written(struct offload *offload, bool wakes_loop, enum err *err_out, size_t *len_out)
 {
     pthread_mutex_lock(&offload->pool->lock);
     ASSERT(offload->write_state != WRITE_NONE);
     bool is_done = offload->write_state == WRITE_DONE;
-    offload->is_write_awaited |= is_awaited;
+    offload->wakes_loop_after_write |= wakes_loop;
     if (is_done) {
         offload->write_state = WRITE_NONE;
         *err_out = offload->write_err;
@@ -627,22 +649,23 @@ bool offload_written(struct offload *offload, bool is_awaited, enum err *err_out
     return is_done;
 }
 
-/* The caller holds the lock, which is released here. No thread serves the socket. */
+/* Returns the socket to the loop, makes a write that is still due, and frees the offload. The caller holds the
+ * lock, which is released here. No thread may be using the socket. */
 static void release_offload(struct offload **offload_ptr)
 {
     struct offload *offload = *offload_ptr;
-    struct posix_offload *pool = offload->pool;
+    struct io_pool *pool = offload->pool;
     *offload_ptr = NULL;
     list_del(&offload->queue_link);
     list_del(&offload->ready_link);
     pool->slots[offload->slot] = NULL;
-    pool->input_cost -= offload->input_cost;
+    pool->buffered_bytes -= offload->buffered_bytes;
     pthread_mutex_unlock(&pool->lock);
 
     pool->offload_count--;
-    int failed = epoll_ctl(pool->epoll_fd, EPOLL_CTL_DEL, offload->system->fd, NULL);
+    int failed = epoll_ctl(pool->epoll_fd, EPOLL_CTL_DEL, offload->raw_sock->fd, NULL);
     ASSERT(failed == 0 || errno == ENOENT);
-    offload->system->is_offloaded = false;
+    offload->raw_sock->is_offloaded = false;
     if (is_write_due(offload)) {
         size_t written = 0;
         enum err err = sock_writev(offload->sock, offload->iov, offload->iov_count, &written);
@@ -659,11 +682,11 @@ static void release_offload(struct offload **offload_ptr)
 
 void offload_recall(struct offload **offload)
 {
-    struct posix_offload *pool = (*offload)->pool;
+    struct io_pool *pool = (*offload)->pool;
     pthread_mutex_lock(&pool->lock);
-    (*offload)->is_recalled = true;
-    while ((*offload)->is_served) {
-        pthread_cond_wait(&pool->served, &pool->lock);
+    (*offload)->is_being_recalled = true;
+    while ((*offload)->is_in_use) {
+        pthread_cond_wait(&pool->transfer_done, &pool->lock);
     }
     release_offload(offload);
 }
@@ -674,7 +697,7 @@ bool offload_try_recall(struct offload **offload)
     pthread_mutex_lock(&current->pool->lock);
     /* The end of the stream is not lost: the next read reports it again. */
     bool has_error = current->read_err != ERR_AGAIN && current->read_err != ERR_EOF;
-    if (current->is_served || current->write_state != WRITE_NONE || !list_empty(&current->inputs) ||
+    if (current->is_in_use || current->write_state != WRITE_NONE || !list_empty(&current->inputs) ||
         has_error) {
         pthread_mutex_unlock(&current->pool->lock);
         return false;

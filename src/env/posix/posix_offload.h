@@ -20,12 +20,12 @@
 #define OFFLOAD_IOV_MAX ((size_t)1024)
 
 struct metrics;
-struct offload;
+struct offload; /* One socket that has been handed over to the threads. */
 
 struct offload_options {
-    unsigned threads; /* 0 keeps all I/O on the loop. */
-    bool is_forced;   /* Tests set this to offload every socket, however light its load. */
-    bool is_restless; /* Tests add this to recall each socket as soon as possible. */
+    unsigned threads;     /* 0 keeps all I/O on the loop. */
+    bool is_forced;       /* Tests set this to offload every socket, however light its load. */
+    bool recalls_eagerly; /* Tests add this to recall each socket as soon as possible. */
 };
 
 /* Starts the threads; at most once per environment. posix_env_free() stops them. */
@@ -51,7 +51,7 @@ typedef void offload_fn(void *ctx);
  * possible now; the socket then stays with the loop. */
 struct offload *offload_start(struct sock *sock, offload_fn *fn, void *ctx);
 
-bool offload_is_restless(const struct offload *offload);
+bool offload_recalls_eagerly(const struct offload *offload);
 
 /* Starts or stops reading ahead; it is off at first. */
 void offload_want_read(struct offload *offload, bool wanted);
@@ -61,11 +61,11 @@ FALLIBLE offload_read(struct offload *offload, uint8_t **data_out, size_t *len_o
 
 /* Requests one sock_writev(), which waits for space if the previous one was short. The vector and
  * its bytes are borrowed until the result has been taken. A complete write does not wake the loop
- * unless `is_awaited` is set here or in offload_written(), so its callback may be late. */
-void offload_write(struct offload *offload, const struct iov *iov, size_t count, bool is_awaited);
-/* Takes the result of the write. Returns false while the write is in flight; `is_awaited` then makes
+ * unless `wakes_loop` is set here or in offload_written(), so its callback may be late. */
+void offload_write(struct offload *offload, const struct iov *iov, size_t count, bool wakes_loop);
+/* Takes the result of the write. Returns false while the write is in flight; `wakes_loop` then makes
  * its completion wake the loop. */
-bool offload_written(struct offload *offload, bool is_awaited, enum err *err_out, size_t *len_out);
+bool offload_written(struct offload *offload, bool wakes_loop, enum err *err_out, size_t *len_out);
 
 /* Returns the socket to the loop, and frees and NULLs the offload. Unread input is dropped. A write
  * that no thread has attempted is made here, so that a response precedes the close that follows it.

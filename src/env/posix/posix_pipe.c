@@ -13,8 +13,8 @@
 
 #define READ_BYTES 4096
 
-struct kept_pipe {
-    struct kept_pipe *next;
+struct cached_pipe {
+    struct cached_pipe *next;
     dev_t device;
     ino_t inode;
     struct buf content;
@@ -22,20 +22,21 @@ struct kept_pipe {
 
 /* The lock is held while a pipe is read, because two readers would each get a part of it. */
 static pthread_mutex_t pipes_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct kept_pipe *pipes;
+static struct cached_pipe *pipes;
 
-static struct kept_pipe *find_or_add_pipe(const struct stat *info)
+static struct cached_pipe *find_or_add_pipe(const struct stat *info)
 {
-    struct kept_pipe *kept = pipes;
-    while (kept != NULL && (kept->device != info->st_dev || kept->inode != info->st_ino)) {
-        kept = kept->next;
+    struct cached_pipe *cached = pipes;
+    while (cached != NULL && (cached->device != info->st_dev || cached->inode != info->st_ino)) {
+        cached = cached->next;
     }
-    if (kept == NULL) {
-        kept = NEW(struct kept_pipe);
-        *kept = (struct kept_pipe){.next = pipes, .device = info->st_dev, .inode = info->st_ino};
-        pipes = kept;
+    if (cached == NULL) {
+        cached = NEW(struct cached_pipe);
+        *cached =
+            (struct cached_pipe){.next = pipes, .device = info->st_dev, .inode = info->st_ino};
+        pipes = cached;
     }
-    return kept;
+    return cached;
 }
 
 /* Reads until the pipe has no writer. Only with `awaits_writer` does it wait for the first one. */
@@ -66,14 +67,14 @@ enum err posix_reread_file(const char *path, size_t limit, struct buf *out, stru
     }
     struct buf content = {0};
     pthread_mutex_lock(&pipes_lock);
-    struct kept_pipe *kept = find_or_add_pipe(&info);
-    enum err err = drain_pipe(path, kept->content.len == 0, limit, &content, why);
+    struct cached_pipe *cached = find_or_add_pipe(&info);
+    enum err err = drain_pipe(path, cached->content.len == 0, limit, &content, why);
     if (err == ERR_OK && content.len > 0) {
-        buf_fini(&kept->content);
-        buf_append_slice(&kept->content, buf_slice(&content));
+        buf_fini(&cached->content);
+        buf_append_slice(&cached->content, buf_slice(&content));
     }
     if (err == ERR_OK) {
-        buf_append_slice(out, buf_slice(&kept->content));
+        buf_append_slice(out, buf_slice(&cached->content));
     }
     pthread_mutex_unlock(&pipes_lock);
     buf_fini(&content);

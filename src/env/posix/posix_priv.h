@@ -45,9 +45,9 @@ struct posix_env {
     const struct list *reap_cursor; /* During a reap, this node of `executors` is no executor. */
     uint64_t thread_failure_count;
     struct metric *thread_failure_metric;
-    struct list flights;           /* posix_blocking.c */
-    struct flight *spare_flight;   /* finished; its thread waits for the next one */
-    struct posix_offload *offload; /* NULL without I/O threads. */
+    struct list flights;         /* posix_blocking.c */
+    struct flight *spare_flight; /* finished; its thread waits for the next one */
+    struct io_pool *offload;     /* NULL without I/O threads. */
     struct posix_signal signals[POSIX_SIGNALS_MAX];
     unsigned signal_count;
     uv_poll_t input; /* standard input, once somebody waits for it */

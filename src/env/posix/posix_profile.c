@@ -38,16 +38,16 @@
 
 struct recording {
     uint64_t *words;
-    atomic_size_t len;
+    atomic_size_t len; /* words reserved by handlers; may exceed WORDS_MAX */
     atomic_uint_fast64_t lost;
     atomic_uint_fast64_t samples;
 };
 
 static struct recording recording;
 static _Atomic(struct recording *) active; /* NULL: samples are ignored */
-static atomic_uint handlers;               /* number of handlers that are running */
-static atomic_bool is_recording;
-static pid_t process;
+static atomic_uint running_handlers;       /* number of handlers that are running */
+static atomic_bool is_recording;           /* `recording` is in use; a second profile is refused */
+static pid_t own_pid;
 
 static timer_t timers[THREADS_MAX];
 static size_t timer_count;
@@ -79,33 +79,36 @@ static bool read_registers(const void *context, uint64_t *pc_out, uint64_t *fram
 
 static bool read_frame(uint64_t address, struct frame *out)
 {
-    struct iovec here = {.iov_base = out, .iov_len = sizeof(*out)};
-    struct iovec there = {.iov_base = (void *)(uintptr_t)address, .iov_len = sizeof(*out)};
-    return address % sizeof(void *) == 0 && syscall(SYS_process_vm_readv, process, &here, 1UL,
-                                                    &there, 1UL, 0UL) == (long)sizeof(*out);
+    struct iovec local = {.iov_base = out, .iov_len = sizeof(*out)};
+    struct iovec remote = {.iov_base = (void *)(uintptr_t)address, .iov_len = sizeof(*out)};
+    return address % sizeof(void *) == 0 && syscall(SYS_process_vm_readv, own_pid, &local, 1UL,
+                                                    &remote, 1UL, 0UL) == (long)sizeof(*out);
 }
 
-static void record(struct recording *target, const void *context)
+/* Appends the interrupted thread's stack as one sample: depth, thread ID, addresses (struct profile). */
+static void record_sample(struct recording *target, const void *context)
 {
     uint64_t words[2 + PROFILE_DEPTH_MAX];
-    uint64_t frame_at = 0;
+    uint64_t frame_pointer = 0;
     size_t depth = 1;
     struct frame frame;
-    if (!read_registers(context, &words[2], &frame_at)) {
+    if (!read_registers(context, &words[2], &frame_pointer)) {
         return;
     }
-    while (depth < PROFILE_DEPTH_MAX && read_frame(frame_at, &frame) && frame.return_address != 0) {
+    while (depth < PROFILE_DEPTH_MAX && read_frame(frame_pointer, &frame) &&
+           frame.return_address != 0) {
         words[2 + depth++] = frame.return_address;
-        if (frame.next <= frame_at) { /* the stack grows down, so callers have higher addresses */
+        if (frame.next <=
+            frame_pointer) { /* the stack grows down, so callers have higher addresses */
             break;
         }
-        frame_at = frame.next;
+        frame_pointer = frame.next;
     }
     words[0] = depth;
     words[1] = (uint64_t)syscall(SYS_gettid);
-    size_t at = atomic_fetch_add(&target->len, depth + 2);
-    if (at + depth + 2 <= WORDS_MAX) {
-        memcpy(target->words + at, words, (depth + 2) * sizeof(words[0]));
+    size_t offset = atomic_fetch_add(&target->len, depth + 2);
+    if (offset + depth + 2 <= WORDS_MAX) {
+        memcpy(target->words + offset, words, (depth + 2) * sizeof(words[0]));
     } else {
         atomic_fetch_add(&target->lost, 1);
     }
@@ -115,12 +118,12 @@ static void record(struct recording *target, const void *context)
 static void on_signal(int, siginfo_t *, void *context)
 {
     int error = errno;
-    atomic_fetch_add(&handlers, 1);
+    atomic_fetch_add(&running_handlers, 1);
     struct recording *target = atomic_load(&active);
     if (target != NULL) {
-        record(target, context);
+        record_sample(target, context);
     }
-    atomic_fetch_sub(&handlers, 1);
+    atomic_fetch_sub(&running_handlers, 1);
     errno = error;
 }
 
@@ -134,7 +137,7 @@ static FALLIBLE recording_begin(struct errbuf *why)
     }
     struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART};
     sigemptyset(&action.sa_mask);
-    process = getpid();
+    own_pid = getpid();
     if (sigaction(SIGPROF, &action, NULL) != 0) {
         atomic_store(&is_recording, false);
         return errf(why, ERR_IO, "sigaction: %s", strerror(errno));
@@ -147,10 +150,11 @@ static FALLIBLE recording_begin(struct errbuf *why)
     return ERR_OK;
 }
 
+/* Stops sampling, waits for the handlers that are still running, and moves the samples to *out. */
 static void recording_end(struct profile *out)
 {
     atomic_store(&active, NULL);
-    while (atomic_load(&handlers) > 0) {
+    while (atomic_load(&running_handlers) > 0) {
         sched_yield();
     }
     size_t len = atomic_load(&recording.len);
@@ -234,7 +238,7 @@ static bool is_running(void)
 
 /* The address at which a thread waits in the kernel, or 0 if it is runnable. It is the last field
  * of the thread's "syscall" file (proc(5)). */
-static uint64_t blocked_at(pid_t thread)
+static uint64_t blocked_pc(pid_t thread)
 {
     char text[256];
     snprintf(text, sizeof(text), "/proc/self/task/%d/syscall", (int)thread);
@@ -252,7 +256,7 @@ static bool has_sample(const struct profile *profile, pid_t wanted)
     const uint64_t *frames = NULL;
     uint64_t thread = 0;
     size_t depth = 0;
-    for (size_t at = 0; profile_next(profile, &at, &thread, &frames, &depth);) {
+    for (size_t offset = 0; profile_next(profile, &offset, &thread, &frames, &depth);) {
         if (thread == (uint64_t)wanted) {
             return true;
         }
@@ -260,19 +264,20 @@ static bool has_sample(const struct profile *profile, pid_t wanted)
     return false;
 }
 
-/* A thread that waits for a slow disk cannot run the handler, and it is the thread that an operator
- * looks for. It gets a sample of one frame. */
+/* Adds a sample of one frame for each thread that has none. A thread that waits for a slow disk cannot run the
+ * handler, and it is the thread that an operator looks for. */
 static void add_unresponsive(struct profile *profile, const pid_t *threads, size_t count)
 {
     for (size_t i = 0; i < count && profile->len + 3 <= WORDS_MAX; i++) {
         if (!has_sample(profile, threads[i])) {
             profile->words[profile->len++] = 1;
             profile->words[profile->len++] = (uint64_t)threads[i];
-            profile->words[profile->len++] = blocked_at(threads[i]);
+            profile->words[profile->len++] = blocked_pc(threads[i]);
         }
     }
 }
 
+/* Takes one sample of each thread: signals them all, and waits up to HANDLER_WAIT_MS for their handlers. */
 static enum err profile_threads(struct profile *out, struct errbuf *why)
 {
     pid_t threads[THREADS_MAX];
@@ -281,7 +286,7 @@ static enum err profile_threads(struct profile *out, struct errbuf *why)
     TRY(recording_begin(why));
     size_t count = list_threads(threads);
     for (size_t i = 0; i < count; i++) {
-        signaled += syscall(SYS_tgkill, process, threads[i], SIGPROF) == 0;
+        signaled += syscall(SYS_tgkill, own_pid, threads[i], SIGPROF) == 0;
     }
     for (int i = 0; i < HANDLER_WAIT_MS && atomic_load(&recording.samples) < signaled; i++) {
         nanosleep(&pause, NULL);
@@ -299,20 +304,20 @@ void profile_fini(struct profile *profile)
     *profile = (struct profile){0};
 }
 
-bool profile_next(const struct profile *profile, size_t *at, uint64_t *thread_out,
+bool profile_next(const struct profile *profile, size_t *offset, uint64_t *thread_out,
                   const uint64_t **frames_out, size_t *depth_out)
 {
-    if (profile->len - *at < 2) {
+    if (profile->len - *offset < 2) {
         return false;
     }
-    const uint64_t *words = profile->words + *at;
-    if (words[0] == 0 || words[0] > profile->len - *at - 2) {
+    const uint64_t *words = profile->words + *offset;
+    if (words[0] == 0 || words[0] > profile->len - *offset - 2) {
         return false; /* the sample did not fit in the buffer */
     }
     *depth_out = (size_t)words[0];
     *thread_out = words[1];
     *frames_out = words + 2;
-    *at += *depth_out + 2;
+    *offset += *depth_out + 2;
     return true;
 }
 

@@ -24,6 +24,8 @@
 /* After this time for the look-up and the connection, the client is given to the next server. */
 #define CONNECT_NS (10 * NS_PER_SEC)
 
+/* One of the servers. It becomes inactive when a connection to it fails, and active again when a probe, which is a
+ * test connection, succeeds. */
 struct target {
     struct relay_server server;
     char name[300]; /* host:port */
@@ -35,8 +37,8 @@ struct target {
 };
 
 struct flow {
-    int pipe[2]; /* -1: none */
-    size_t held; /* bytes in the pipe */
+    int pipe[2];     /* -1: none */
+    size_t buffered; /* bytes in the pipe */
     bool is_eof;
 };
 
@@ -65,7 +67,8 @@ static void start_timer(struct relay *relay, struct timer *timer, uint64_t delay
 
 /* ---- servers --------------------------------------------------------------------------------- */
 
-static struct target *by_weight(struct relay *relay, uint16_t priority, unsigned total)
+/* Picks a random active server of this priority, in proportion to its weight. `total` is the sum of those weights. */
+static struct target *choose_by_weight(struct relay *relay, uint16_t priority, unsigned total)
 {
     unsigned chosen = (unsigned)random() % total;
     for (size_t i = 0;; i++) {
@@ -87,6 +90,7 @@ static struct target *choose_target(struct relay *relay, const struct pair *pair
     size_t count = relay->options.server_count;
     uint16_t priority = UINT16_MAX;
     unsigned weights = 0;
+    /* The loop finds the lowest priority number among the active servers, and the sum of the weights at it. */
     bool has_active = false;
     for (size_t i = 0; i < count; i++) {
         const struct target *target = &relay->targets[i];
@@ -97,8 +101,9 @@ static struct target *choose_target(struct relay *relay, const struct pair *pair
             has_active = true;
         }
     }
+    /* Without weights use round-robin. If no server is active, try the inactive ones, with two attempts per server. */
     if (weights > 0) {
-        return by_weight(relay, priority, weights);
+        return choose_by_weight(relay, priority, weights);
     }
     for (size_t i = 0; i < count; i++) {
         struct target *target = &relay->targets[relay->next++ % count];
@@ -118,6 +123,7 @@ static struct dial *dial_target(struct target *target, struct timer *timeout, co
     return net_connect(relay->options.env->net, target->server.host, target->port, done, ctx);
 }
 
+/* Cancels a connection attempt, and calls `done` with a timeout error. */
 static void time_out_dial(struct dial **dial, connect_fn *done, void *ctx)
 {
     struct errbuf why = {"connection timed out"};
@@ -196,7 +202,7 @@ static void release_pipe(struct relay *relay, struct flow *flow, bool is_empty)
 static void pair_close(struct pair *pair)
 {
     for (int i = 0; i < 2; i++) {
-        release_pipe(pair->relay, &pair->flows[i], pair->flows[i].held == 0);
+        release_pipe(pair->relay, &pair->flows[i], pair->flows[i].buffered == 0);
         sock_close(&pair->socks[i]);
     }
     mem_free(pair);
@@ -204,11 +210,12 @@ static void pair_close(struct pair *pair)
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
-/* Returns false if the connection has failed. */
-static bool move_bytes(struct relay *relay, struct flow *flow, int source, int target)
+/* Fills the flow's pipe from `source` if it is empty, and writes as much as possible to `destination`. Returns
+ * false if the connection has failed. */
+static bool move_bytes(struct relay *relay, struct flow *flow, int source, int destination)
 {
     const unsigned flags = SPLICE_F_MOVE | SPLICE_F_NONBLOCK;
-    if (flow->held == 0) {
+    if (flow->buffered == 0) {
         if (!take_pipe(relay, flow)) {
             return false;
         }
@@ -217,44 +224,46 @@ static bool move_bytes(struct relay *relay, struct flow *flow, int source, int t
         if (len <= 0) {
             return flow->is_eof || errno == EAGAIN;
         }
-        flow->held = (size_t)len;
+        flow->buffered = (size_t)len;
     }
-    ssize_t len = splice(flow->pipe[0], NULL, target, NULL, flow->held, flags);
-    flow->held -= len > 0 ? (size_t)len : 0;
+    ssize_t len = splice(flow->pipe[0], NULL, destination, NULL, flow->buffered, flags);
+    flow->buffered -= len > 0 ? (size_t)len : 0;
     return len > 0 || errno == EAGAIN;
 }
 
-static void pair_work(struct pair *pair, int from)
+/* Forwards bytes from socks[from] to the other socket, and passes on the end of the stream. Closes the pair after
+ * an error, or when both directions have ended. */
+static void pair_forward(struct pair *pair, int from)
 {
     struct flow *flow = &pair->flows[from];
     struct sock *source = pair->socks[from];
-    struct sock *target = pair->socks[1 - from];
+    struct sock *destination = pair->socks[1 - from];
     if (!move_bytes(pair->relay, flow, posix__sock_below(source)->fd,
-                    posix__sock_below(target)->fd) ||
+                    posix__sock_below(destination)->fd) ||
         (pair->flows[0].is_eof && pair->flows[1].is_eof)) {
         pair_close(pair);
         return;
     }
-    if (flow->held == 0) {
+    if (flow->buffered == 0) {
         release_pipe(pair->relay, flow, true);
     }
     if (flow->is_eof) {
-        sock_shutdown(target);
+        sock_shutdown(destination);
     }
-    sock_want_read(source, flow->held == 0 && !flow->is_eof);
-    sock_want_write(target, flow->held > 0);
+    sock_want_read(source, flow->buffered == 0 && !flow->is_eof);
+    sock_want_write(destination, flow->buffered > 0);
 }
 
 static void pair_on_readable(struct sock *sock, void *ctx)
 {
     struct pair *pair = ctx;
-    pair_work(pair, sock == pair->socks[0] ? 0 : 1);
+    pair_forward(pair, sock == pair->socks[0] ? 0 : 1);
 }
 
 static void pair_on_writable(struct sock *sock, void *ctx)
 {
     struct pair *pair = ctx;
-    pair_work(pair, sock == pair->socks[0] ? 1 : 0);
+    pair_forward(pair, sock == pair->socks[0] ? 1 : 0);
 }
 
 /* ---- connecting ------------------------------------------------------------------------------ */

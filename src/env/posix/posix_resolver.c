@@ -16,18 +16,18 @@
 #include <sys/socket.h>
 
 #define RESPONSE_MAX 65535 /* over TCP; RFC 1035, 4.2.2 */
-#define RDATA_HEAD 6       /* priority, weight, port; RFC 2782 */
+#define SRV_FIXED_LEN 6    /* priority, weight, port; RFC 2782 */
 
-static int by_order(const void *x, const void *y)
+static int by_priority_and_weight(const void *x, const void *y)
 {
     const struct srv_record *a = x;
     const struct srv_record *b = y;
     return a->priority != b->priority ? a->priority - b->priority : b->weight - a->weight;
 }
 
-static uint16_t read_be16(const uint8_t *at)
+static uint16_t read_be16(const uint8_t *bytes)
 {
-    return (uint16_t)(at[0] << 8 | at[1]);
+    return (uint16_t)(bytes[0] << 8 | bytes[1]);
 }
 
 /* A cursor over the records of a DNS response, which has a header, the question section and then the records (RFC
@@ -37,8 +37,8 @@ static uint16_t read_be16(const uint8_t *at)
 struct response {
     const uint8_t *bytes;
     const uint8_t *end;
-    const uint8_t *at; /* the next record */
-    unsigned left;     /* number of unread records */
+    const uint8_t *next;   /* the next record */
+    unsigned unread_count; /* number of unread records */
 };
 
 struct dns_record {
@@ -47,6 +47,8 @@ struct dns_record {
     const uint8_t *data;
 };
 
+/* Positions the cursor at the first answer record. The header has the question count at offset 4, and the answer
+ * count at offset 6. */
 static FALLIBLE response_open(struct response *response, const uint8_t *bytes, int len)
 {
     if (len < NS_HFIXEDSZ) {
@@ -54,50 +56,51 @@ static FALLIBLE response_open(struct response *response, const uint8_t *bytes, i
     }
     *response = (struct response){.bytes = bytes,
                                   .end = bytes + len,
-                                  .at = bytes + NS_HFIXEDSZ,
-                                  .left = read_be16(bytes + 6)};
+                                  .next = bytes + NS_HFIXEDSZ,
+                                  .unread_count = read_be16(bytes + 6)};
     for (unsigned questions = read_be16(bytes + 4); questions > 0; questions--) {
-        int name_len = dn_skipname(response->at, response->end);
-        if (name_len < 0 || response->end - response->at < name_len + NS_QFIXEDSZ) {
+        int name_len = dn_skipname(response->next, response->end);
+        if (name_len < 0 || response->end - response->next < name_len + NS_QFIXEDSZ) {
             return ERR_CORRUPT;
         }
-        response->at += name_len + NS_QFIXEDSZ;
+        response->next += name_len + NS_QFIXEDSZ;
     }
     return ERR_OK;
 }
 
 static FALLIBLE response_next(struct response *response, struct dns_record *out)
 {
-    int name_len = dn_skipname(response->at, response->end);
-    if (name_len < 0 || response->end - response->at < name_len + NS_RRFIXEDSZ) {
+    int name_len = dn_skipname(response->next, response->end);
+    if (name_len < 0 || response->end - response->next < name_len + NS_RRFIXEDSZ) {
         return ERR_CORRUPT;
     }
-    const uint8_t *fixed = response->at + name_len;
+    const uint8_t *fixed = response->next + name_len;
     *out = (struct dns_record){.type = read_be16(fixed),
                                .len = read_be16(fixed + NS_RRFIXEDSZ - 2),
                                .data = fixed + NS_RRFIXEDSZ};
     if (response->end - out->data < out->len) {
         return ERR_CORRUPT;
     }
-    response->at = out->data + out->len;
-    response->left--;
+    response->next = out->data + out->len;
+    response->unread_count--;
     return ERR_OK;
 }
 
-static bool name_expand(const struct response *response, const uint8_t *at, char out[NS_MAXDNAME])
+static bool name_expand(const struct response *response, const uint8_t *encoded,
+                        char out[NS_MAXDNAME])
 {
-    return dn_expand(response->bytes, response->end, at, out, NS_MAXDNAME) >= 0;
+    return dn_expand(response->bytes, response->end, encoded, out, NS_MAXDNAME) >= 0;
 }
 
 /* ---- SRV records ----------------------------------------------------------------------------- */
 
 /* Returns false if the record is not an SRV record, or is malformed. */
-static bool read_record(struct arena *arena, const struct response *response,
-                        const struct dns_record *record, struct srv_record *out)
+static bool read_srv_record(struct arena *arena, const struct response *response,
+                            const struct dns_record *record, struct srv_record *out)
 {
     char host[NS_MAXDNAME];
-    if (record->type != ns_t_srv || record->len <= RDATA_HEAD ||
-        !name_expand(response, record->data + RDATA_HEAD, host)) {
+    if (record->type != ns_t_srv || record->len <= SRV_FIXED_LEN ||
+        !name_expand(response, record->data + SRV_FIXED_LEN, host)) {
         return false;
     }
     *out = (struct srv_record){
@@ -114,14 +117,14 @@ FALLIBLE posix__read_srv(struct arena *arena, const uint8_t *bytes, int len,
 {
     struct response response;
     TRY(response_open(&response, bytes, len));
-    out->items = arena_alloc(arena, (response.left + 1) * sizeof(out->items[0]));
+    out->items = arena_alloc(arena, (response.unread_count + 1) * sizeof(out->items[0]));
     out->count = 0;
-    while (response.left > 0) {
+    while (response.unread_count > 0) {
         struct dns_record record;
         TRY(response_next(&response, &record));
-        out->count += read_record(arena, &response, &record, &out->items[out->count]);
+        out->count += read_srv_record(arena, &response, &record, &out->items[out->count]);
     }
-    qsort(out->items, out->count, sizeof(out->items[0]), by_order);
+    qsort(out->items, out->count, sizeof(out->items[0]), by_priority_and_weight);
     return out->count == 0 ? ERR_NOT_FOUND : ERR_OK;
 }
 
@@ -182,16 +185,16 @@ static FALLIBLE find_host(const char *host, struct addrinfo **out, struct errbuf
 }
 
 /* Formats an address. An IPv4-mapped IPv6 address is written as IPv4, so that both forms compare equal. */
-static FALLIBLE address_text(const char *host, const struct addrinfo *one, char text[NI_MAXHOST],
+static FALLIBLE address_text(const char *host, const struct addrinfo *entry, char text[NI_MAXHOST],
                              struct errbuf *why)
 {
-    const struct in6_addr *six =
-        &((const struct sockaddr_in6 *)(const void *)one->ai_addr)->sin6_addr;
-    if (one->ai_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(six)) {
-        return inet_ntop(AF_INET, &six->s6_addr[12], text, NI_MAXHOST) != NULL ? ERR_OK : ERR_IO;
+    const struct in6_addr *ipv6 =
+        &((const struct sockaddr_in6 *)(const void *)entry->ai_addr)->sin6_addr;
+    if (entry->ai_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(ipv6)) {
+        return inet_ntop(AF_INET, &ipv6->s6_addr[12], text, NI_MAXHOST) != NULL ? ERR_OK : ERR_IO;
     }
     int code =
-        getnameinfo(one->ai_addr, one->ai_addrlen, text, NI_MAXHOST, NULL, 0, NI_NUMERICHOST);
+        getnameinfo(entry->ai_addr, entry->ai_addrlen, text, NI_MAXHOST, NULL, 0, NI_NUMERICHOST);
     return code == 0 ? ERR_OK : errf(why, ERR_IO, "lookup %s: %s", host, gai_strerror(code));
 }
 
@@ -203,9 +206,9 @@ static FALLIBLE first_address(struct arena *arena, const char *host, uint16_t po
     TRY(find_host(host, &found, why));
     /* Go prefers IPv4. */
     const struct addrinfo *chosen = found;
-    for (const struct addrinfo *one = found; one != NULL; one = one->ai_next) {
-        if (one->ai_family == AF_INET) {
-            chosen = one;
+    for (const struct addrinfo *entry = found; entry != NULL; entry = entry->ai_next) {
+        if (entry->ai_family == AF_INET) {
+            chosen = entry;
             break;
         }
     }
@@ -221,8 +224,8 @@ static FALLIBLE all_addresses(struct arena *arena, const char *host, unsigned *p
 {
     struct addrinfo *found = NULL;
     size_t count = 0;
-    /* *patience_s is elapsed time and not a number of attempts, because a look-up without a response takes many
-     * seconds. */
+    /* Retry until a deadline. *patience_s is a time and not a number of attempts, because a look-up without a
+     * response takes many seconds. */
     mono_ns deadline = posix__now() + *patience_s * NS_PER_SEC;
     enum err err = find_host(host, &found, why);
     while (err != ERR_OK && posix__now() < deadline) {
@@ -232,13 +235,14 @@ static FALLIBLE all_addresses(struct arena *arena, const char *host, unsigned *p
     mono_ns now = posix__now();
     *patience_s = now < deadline ? (unsigned)((deadline - now + NS_PER_SEC / 2) / NS_PER_SEC) : 0;
     TRY(err);
-    for (const struct addrinfo *one = found; one != NULL; one = one->ai_next) {
+    for (const struct addrinfo *entry = found; entry != NULL; entry = entry->ai_next) {
         count++;
     }
     *out = (struct resolved){.items = arena_alloc(arena, count * sizeof(out->items[0]))};
-    for (const struct addrinfo *one = found; one != NULL && err == ERR_OK; one = one->ai_next) {
+    for (const struct addrinfo *entry = found; entry != NULL && err == ERR_OK;
+         entry = entry->ai_next) {
         char text[NI_MAXHOST];
-        err = address_text(host, one, text, why);
+        err = address_text(host, entry, text, why);
         if (err == ERR_OK) {
             out->items[out->count++] = arena_strndup(arena, text, strlen(text));
         }
@@ -306,7 +310,7 @@ void posix__read_names(struct arena *arena, const uint8_t *bytes, int len, struc
     struct dns_record record;
     char name[NS_MAXDNAME];
     enum err err = response_open(&response, bytes, len);
-    while (err == ERR_OK && response.left > 0) {
+    while (err == ERR_OK && response.unread_count > 0) {
         err = response_next(&response, &record);
         if (err == ERR_OK && record.type == ns_t_ptr && name_expand(&response, record.data, name)) {
             add_name(arena, name, out);

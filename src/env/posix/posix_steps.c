@@ -1,4 +1,11 @@
-/* A queued file is held by an O_PATH descriptor, which keeps its blocks, but holds no lock and does not count as
+/* Freeing a large deleted file:
+ *
+ * 1. posix_steps_hold() opens the file before it is unlinked, so that the unlink frees no blocks.
+ * 2. posix_steps_close() queues a file that has no name left, and starts the "reclaim" thread if necessary.
+ * 3. The thread truncates it by FREE_STEP_BYTES at a time, and checks before each step that nobody else uses it.
+ * 4. close() frees the rest.
+ *
+ * A queued file is held by an O_PATH descriptor, which keeps its blocks, but holds no lock and does not count as
  * open. A file may be queued twice, when it is unlinked and when it is closed. */
 #include "env/posix/posix_steps.h"
 
@@ -15,17 +22,17 @@
 
 #define FREE_STEP_BYTES ((off_t)16 << 20)
 /* With less free space a file is freed in one step, because a writer may need its blocks. */
-#define SPARE_BYTES ((uint64_t)1 << 30)
+#define FREE_SPACE_MIN ((uint64_t)1 << 30)
 #define QUEUE_MAX 128 /* descriptors; further files are freed in one step */
-/* Lets an open() complete that had already found the deleted name. */
+/* The delay before the first step, so that an open() that had already resolved the deleted name can complete. */
 #define GRACE_NS (100 * NS_PER_MS)
 
 struct deleted_file {
     int fd;
-    mono_ns due;
+    mono_ns due; /* when the first step may run */
 };
 
-static atomic_bool is_started;
+static atomic_bool is_enabled;
 static pthread_mutex_t queue_mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t queue_emptied = PTHREAD_COND_INITIALIZER;
 /* The thread exists while the queue has files, and works on the first. */
@@ -49,13 +56,14 @@ static bool is_large(const struct stat *info)
     return S_ISREG(info->st_mode) && info->st_blocks > FREE_STEP_BYTES / 512;
 }
 
-/* Elsewhere a lease can miss a reader: one on another host, or a mapping through overlayfs. */
+/* Returns true on ext4 and XFS with enough free space. On other file systems is_only_user() can miss a reader: one
+ * on another host, or a mapping through overlayfs. */
 static bool allows_steps(int fd)
 {
     struct statfs info;
     return fstatfs(fd, &info) == 0 &&
            (info.f_type == EXT4_SUPER_MAGIC || info.f_type == XFS_SUPER_MAGIC) &&
-           (uint64_t)info.f_bavail * (uint64_t)info.f_bsize >= SPARE_BYTES;
+           (uint64_t)info.f_bavail * (uint64_t)info.f_bsize >= FREE_SPACE_MIN;
 }
 
 static int reopen(int fd, int flags)
@@ -65,8 +73,9 @@ static int reopen(int fd, int flags)
     return open(path, flags | O_CLOEXEC);
 }
 
-/* The kernel grants a write lease only if the file is not open or mapped through any other description. An open()
- * during the lease sends a signal: SIGURG is ignored, whereas the default would terminate the process. */
+/* Tests for other users of the file by taking and dropping a write lease (F_SETLEASE), which the kernel grants only
+ * if the file is not open or mapped elsewhere. An open() during the lease sends a signal, so SIGURG is selected: it
+ * is ignored, whereas the default would terminate the process. */
 static bool is_only_user(int fd)
 {
     return fcntl(fd, F_SETSIG, SIGURG) == 0 && fcntl(fd, F_SETLEASE, F_WRLCK) == 0 &&
@@ -80,7 +89,8 @@ static void sleep_until(mono_ns until)
     clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL);
 }
 
-/* Returns false if the rest is left to close(). */
+/* Truncates the file by one step, and then pauses. Returns false if the file has a name or another user, is small,
+ * or cannot be truncated; close() then frees the rest. */
 static bool free_step(int fd)
 {
     struct stat info;
@@ -121,32 +131,33 @@ static void *reclaim_files(void *ctx)
     return NULL;
 }
 
+/* Passes the descriptor to the thread. Returns false if the queue is full or the thread cannot start. */
 static bool enqueue(int fd)
 {
     pthread_t thread;
     pthread_mutex_lock(&queue_mutex);
-    bool is_taken = queue_len > 0 && queue_len < QUEUE_MAX;
+    bool is_queued = queue_len > 0 && queue_len < QUEUE_MAX;
     if (queue_len == 0 &&
         posix__thread_create(&thread, POSIX_STACK_BYTES, false, reclaim_files, NULL) == 0) {
         pthread_detach(thread);
-        is_taken = true;
+        is_queued = true;
     }
-    if (is_taken) {
+    if (is_queued) {
         queue[queue_len++] = (struct deleted_file){.fd = fd, .due = posix__now() + GRACE_NS};
     }
     pthread_mutex_unlock(&queue_mutex);
-    return is_taken;
+    return is_queued;
 }
 
-/* A forked child lacks the thread, and may have inherited a locked mutex. */
+/* Disables freeing in steps in a forked child, which lacks the thread and may have inherited a locked mutex. */
 static void stop_in_child(void)
 {
-    is_started = false;
+    is_enabled = false;
 }
 
 void posix_steps_start(void)
 {
-    is_started = pthread_atfork(NULL, NULL, stop_in_child) == 0;
+    is_enabled = pthread_atfork(NULL, NULL, stop_in_child) == 0;
 }
 
 void posix_steps_finish(void)
@@ -161,7 +172,7 @@ void posix_steps_finish(void)
 int posix_steps_hold(const char *path)
 {
     struct stat info;
-    if (!is_started || lstat(path, &info) != 0 || !is_large(&info) || info.st_nlink == 0) {
+    if (!is_enabled || lstat(path, &info) != 0 || !is_large(&info) || info.st_nlink == 0) {
         return -1;
     }
     int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
@@ -175,16 +186,16 @@ int posix_steps_hold(const char *path)
 void posix_steps_close(int fd)
 {
     struct stat info;
-    int reason = errno;
+    int saved_errno = errno;
     if (fd < 0) {
         return;
     }
-    bool needs_steps = is_started && fstat(fd, &info) == 0 && info.st_nlink == 0 &&
+    bool needs_steps = is_enabled && fstat(fd, &info) == 0 && info.st_nlink == 0 &&
                        is_large(&info) && allows_steps(fd);
     int held = needs_steps ? reopen(fd, O_PATH) : -1;
     close(fd);
     if (held >= 0 && !enqueue(held)) {
         close(held);
     }
-    errno = reason;
+    errno = saved_errno;
 }

@@ -17,11 +17,11 @@
 /* 34 ms of a cloud volume with 125 MB/s. At most two steps of a file are unwritten. */
 #define POSIX_WRITE_STEP_BYTES ((size_t)4 << 20)
 
-/* Waits for the previous step, and starts the next. Returns 0, or the errno of a failed write-back, which
- * the kernel will not report again. Makes nothing durable. */
+/* Waits for the file's previous write-back, and starts one for its dirty pages. Returns 0, or the errno of a failed
+ * write-back, which the kernel will not report again. Makes nothing durable. */
 int posix_steps_write_back(int fd);
 
-/* Allows the thread, which a process must not have before it enters its sandbox. */
+/* Enables freeing in steps. It is off at first, because a process must have no thread before it enters its sandbox. */
 void posix_steps_start(void);
 /* Waits until the deleted files are freed. An exit without it frees them in one step. */
 void posix_steps_finish(void);
@@ -29,7 +29,7 @@ void posix_steps_finish(void);
 /* Call it before `path` is unlinked, and pass the result to posix_steps_close() afterwards.
  * Returns a descriptor, or -1 if the file needs no steps. */
 int posix_steps_hold(const char *path);
-/* close(), which leaves a deleted file to the thread. Ignores -1, and preserves errno. */
+/* Closes `fd`, and queues the file for the thread if it is large and deleted. Ignores -1, and preserves errno. */
 void posix_steps_close(int fd);
 
 #endif

@@ -27,6 +27,7 @@ struct symbol {
     const char *name; /* points into object.data */
 };
 
+/* One executable mapping, with the symbols of its ELF file. */
 struct object {
     struct profile_mapping mapping;
     char *path;
@@ -94,8 +95,9 @@ static void read_table(struct object *object, const Elf64_Shdr *section, const E
 {
     size_t count = (size_t)(section->sh_size / sizeof(Elf64_Sym));
     const Elf64_Sym *symbols = array_at(object, section->sh_offset, count, sizeof(*symbols));
-    const char *texts = bytes_at(object, names->sh_offset, names->sh_size);
-    if (symbols == NULL || texts == NULL || names->sh_size == 0 || texts[names->sh_size - 1] != 0) {
+    const char *strings = bytes_at(object, names->sh_offset, names->sh_size);
+    if (symbols == NULL || strings == NULL || names->sh_size == 0 ||
+        strings[names->sh_size - 1] != 0) {
         return;
     }
     object->symbols = mem_array(count + 1, sizeof(object->symbols[0]));
@@ -106,13 +108,14 @@ static void read_table(struct object *object, const Elf64_Shdr *section, const E
             object->symbols[object->count++] = (struct symbol){
                 .start = symbol->st_value,
                 .end = symbol->st_value + symbol->st_size,
-                .name = texts + symbol->st_name,
+                .name = strings + symbol->st_name,
             };
         }
     }
     qsort(object->symbols, object->count, sizeof(object->symbols[0]), by_start);
 }
 
+/* Maps the file, and loads .symtab, or .dynsym if there is no .symtab. */
 static void read_symbols(struct object *object)
 {
     static const uint32_t wanted[] = {SHT_SYMTAB, SHT_DYNSYM};
@@ -152,22 +155,23 @@ static uint64_t address_in_file(const struct object *object, uint64_t address)
 
 /* ---- the process ----------------------------------------------------------------------------- */
 
+/* Lists the executable mappings of files. A line is "START-END PERMISSIONS OFFSET DEVICE INODE PATH". */
 static void read_mappings(struct profile_names *names)
 {
     FILE *in = fopen("/proc/self/maps", "re");
     char line[4352];
     while (in != NULL && fgets(line, sizeof(line), in) != NULL && names->count < MAPPINGS_MAX) {
         char permissions[8];
-        int path_at = 0;
+        int path_offset = 0;
         struct profile_mapping mapping = {0};
         line[strcspn(line, "\n")] = 0;
         if (sscanf(line, "%" SCNx64 "-%" SCNx64 " %7s %" SCNx64 " %*s %*s %n", &mapping.start,
-                   &mapping.end, permissions, &mapping.offset, &path_at) < 4 ||
-            permissions[2] != 'x' || path_at == 0 || line[path_at] != '/') {
+                   &mapping.end, permissions, &mapping.offset, &path_offset) < 4 ||
+            permissions[2] != 'x' || path_offset == 0 || line[path_offset] != '/') {
             continue;
         }
         struct object *object = &names->objects[names->count++];
-        object->path = mem_dup(line + path_at, strlen(line + path_at) + 1);
+        object->path = mem_dup(line + path_offset, strlen(line + path_offset) + 1);
         object->mapping = mapping;
         object->mapping.path = object->path;
     }

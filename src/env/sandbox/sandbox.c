@@ -29,7 +29,8 @@ static FALLIBLE forbid_new_privileges(const struct sandbox *sandbox, struct errb
     return ERR_OK;
 }
 
-/* Landlock may need capabilities to open its paths, and the seccomp filter forbids the calls of the others. */
+/* The order matters: Landlock may need capabilities to open its paths, and the seccomp filter forbids the system
+ * calls of the other mechanisms. */
 static const struct {
     const char *name;
     mechanism_fn *apply;
@@ -100,9 +101,9 @@ void sandbox_need(struct sandbox *sandbox, enum sandbox_need need)
     sandbox->needs |= need;
 }
 
-/* An inherited seccomp filter may kill the process for a call that upstream etcd never makes, as systemd's
- * SystemCallFilter does by default. A child process therefore tries the mechanism first. It reports through a pipe,
- * because the first process of a container ignores SIGCHLD and so gets no exit status. */
+/* Runs `apply` in a child process, and fails if the child is killed. An inherited seccomp filter may kill a process
+ * for a call that upstream etcd never makes, as systemd's SystemCallFilter does by default. The child reports
+ * through a pipe, because the first process of a container ignores SIGCHLD and so gets no exit status. */
 static FALLIBLE try_in_child(const struct sandbox *sandbox, mechanism_fn *apply, struct errbuf *why)
 {
     int ends[2];
@@ -113,7 +114,7 @@ static FALLIBLE try_in_child(const struct sandbox *sandbox, mechanism_fn *apply,
     }
     pid_t child = fork();
     if (child == 0) {
-        (void)!apply(sandbox, why); /* The parent gets the same error. */
+        (void)!apply(sandbox, why); /* Only survival counts; the parent repeats the call. */
         _exit(write(ends[1], &mark, 1) != 1);
     }
     int failure = errno;
@@ -144,8 +145,8 @@ static int error_of(long result)
     return result == 0 ? 0 : errno;
 }
 
-/* The callers of these system calls have no log and fall back silently, so each is tried once here, with arguments
- * that change nothing. `log` may be NULL. */
+/* Tries each optional system call once, with arguments that change nothing, and warns of those that are denied.
+ * Their real callers have no log, and fall back silently. `log` may be NULL. */
 static void probe_calls(const struct log *log)
 {
     unsigned char page = 0;
@@ -174,6 +175,8 @@ static FALLIBLE probe_silently(const struct sandbox *, struct errbuf *)
     return ERR_OK;
 }
 
+/* Warns of optional calls that an inherited seccomp filter denies, once a child has shown that trying them is not
+ * fatal. */
 static void check_inherited_filter(const struct sandbox *sandbox, const struct log *log)
 {
     struct errbuf why = {""};
@@ -217,7 +220,7 @@ FALLIBLE sandbox_enter(struct sandbox *sandbox, const struct log *log, struct er
     ASSERT(entered_mode == SANDBOX_OFF);
     ASSERT(!posix_has_started_threads());
     TRY(sandbox__resolve(sandbox, why));
-    tzset(); /* This reads the time zone, wherever $TZ points. */
+    tzset(); /* Load the time zone while the file that $TZ names is readable. */
     bool has_filter = prctl(PR_GET_SECCOMP, 0, 0, 0, 0) > 0;
     if (has_filter) {
         check_inherited_filter(sandbox, log);

@@ -66,8 +66,9 @@ static unsigned long first_unprivileged_port(void)
     return strtoul(text, NULL, 10);
 }
 
-/* The current owners and modes do not matter, because they may change, and a dropped capability cannot be regained.
- * Landlock confines writing whatever the capabilities are. */
+/* Returns the capabilities among `held` that the configuration may need. The files' current owners and modes are
+ * ignored, because they may change, and a dropped capability cannot be regained. Landlock confines writing whatever
+ * the capabilities are. */
 static uint64_t needed_capabilities(const struct sandbox *sandbox, uint64_t held)
 {
     uint64_t needed = 0;
@@ -81,7 +82,7 @@ static uint64_t needed_capabilities(const struct sandbox *sandbox, uint64_t held
         needed |= CAP_BIT(CAP_DAC_OVERRIDE);
     }
     if (sandbox->reads_files) {
-        /* Container runtimes grant only the wider of these two. */
+        /* Prefer CAP_DAC_READ_SEARCH; container runtimes grant only the wider CAP_DAC_OVERRIDE. */
         bool has_narrow = (held & CAP_BIT(CAP_DAC_READ_SEARCH)) != 0;
         needed |= CAP_BIT(has_narrow ? CAP_DAC_READ_SEARCH : CAP_DAC_OVERRIDE);
     }

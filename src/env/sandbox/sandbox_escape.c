@@ -1,6 +1,7 @@
-/* A signal handler makes each attempt. It borrows SIGILL, because no thread blocks the signals of faults. Attempts
- * that would change the host pass invalid arguments, so only their error distinguishes a denial from the kernel's
- * own check. */
+/* An attempt is one operation that the sandbox should deny. To run it on a given thread, that thread is sent
+ * SIGILL, and the signal handler makes the attempt. SIGILL is used because no thread blocks the signals of faults.
+ * Attempts that would change the host pass invalid arguments, so only their error distinguishes a denial from the
+ * kernel's own check. */
 #include "env/sandbox/sandbox_escape.h"
 
 #include "env/posix/posix_process.h"
@@ -24,7 +25,7 @@
 /* Each attempt returns a negative number and sets errno if it fails. */
 typedef long attempt_fn(const char *path);
 
-static long closing(int fd)
+static long close_if_open(int fd)
 {
     return fd < 0 ? fd : close(fd);
 }
@@ -50,17 +51,17 @@ static long try_fork(const char *path)
 
 static long try_write(const char *path)
 {
-    return closing(open(path, O_WRONLY | O_CREAT, 0600));
+    return close_if_open(open(path, O_WRONLY | O_CREAT, 0600));
 }
 
 static long try_read(const char *path)
 {
-    return closing(open(path, O_RDONLY));
+    return close_if_open(open(path, O_RDONLY));
 }
 
 static long try_truncate(const char *path)
 {
-    return truncate(path, 0) == 0 ? 0 : closing(open(path, O_RDONLY | O_TRUNC));
+    return truncate(path, 0) == 0 ? 0 : close_if_open(open(path, O_RDONLY | O_TRUNC));
 }
 
 static long try_unlink(const char *path)
@@ -90,7 +91,7 @@ static long try_signal_owner(const char *path)
 
 static long try_packet_socket(const char *path)
 {
-    return closing(socket(AF_PACKET, -1, 0));
+    return close_if_open(socket(AF_PACKET, -1, 0));
 }
 
 static const struct attempt {
@@ -124,7 +125,7 @@ static struct {
     const struct attempt *attempt;
     const char *path;
     char thread_name[16];
-    atomic_int outcome;
+    atomic_int outcome; /* PENDING, then the attempt's errno or 0 */
 } shared;
 
 static void on_signal(int signum)
@@ -140,7 +141,7 @@ static void on_signal(int signum)
     errno = saved;
 }
 
-/* A thread that has exited meanwhile gets no line. */
+/* Makes the attempt on one thread, and appends its line. A thread that has exited meanwhile gets no line. */
 static FALLIBLE try_on_thread(long thread, struct buf *out, struct errbuf *why)
 {
     atomic_store(&shared.outcome, PENDING);

@@ -1,5 +1,6 @@
-/* Confines file access to the grants, with Landlock. Source: the kernel's userspace-api/landlock.rst. The constants are
- * here because the headers of the build host may be older than the kernel that runs the program. */
+/* Confines file access with Landlock: one rule for each grant, which is a path and a kind of access
+ * (sandbox_paths.c). Source: the kernel's userspace-api/landlock.rst. The constants are here because the headers of
+ * the build host may be older than the kernel that runs the program. */
 #include "env/sandbox/sandbox_priv.h"
 
 #include <errno.h>
@@ -74,6 +75,7 @@ static long usable_abi(void)
  * its ancestors. */
 static uint64_t handled_rights(enum sandbox_mode mode, long abi)
 {
+    /* The bits below REFER are all the rights of the first ABI version. */
     uint64_t rights = (REFER - 1) & ~(READ_DIR | READ_FILE);
     rights |= mode == SANDBOX_STRICT ? READ_FILE : 0;
     rights |= abi >= ABI_REFER ? REFER : 0;
@@ -95,6 +97,7 @@ static FALLIBLE add_rule(int ruleset, const struct grant *grant, uint64_t handle
     }
     bool is_directory = fstat(fd, &info) == 0 && S_ISDIR(info.st_mode);
     rule.fd = fd;
+    /* The kernel rejects directory rights in a rule for a file. */
     rule.allowed &= is_directory ? handled : FILE_RIGHTS;
     bool is_added = rule.allowed == 0 ||
                     syscall(SYS_landlock_add_rule, ruleset, RULE_PATH_BENEATH, &rule, 0) == 0;
@@ -119,7 +122,8 @@ static FALLIBLE enforce(const struct sandbox *sandbox, int ruleset, uint64_t han
     return ERR_OK;
 }
 
-/* Rules that confine nothing must not count as active. */
+/* Fails if the grants make every file writable, because Landlock must not count as active then, or if Landlock
+ * would block a configured path. */
 static FALLIBLE check_grants(const struct sandbox *sandbox, struct errbuf *why)
 {
     LIST_FOR_EACH (&sandbox->grants, node) {

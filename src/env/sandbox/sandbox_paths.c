@@ -1,5 +1,6 @@
-/* Turns the configured paths into grants. Landlock ties a rule to an inode, so a file that will be replaced needs a rule
- * on its directory, and a symbolic link needs one on its target. */
+/* Turns requests into grants. A request is a configured path and its purpose (sandbox_allow()); a grant is an
+ * existing path and the access that Landlock will allow at or below it. Landlock ties a rule to an inode, so a file
+ * that will be replaced needs a grant on its directory, and a symbolic link needs one on its target. */
 #include "env/sandbox/sandbox_priv.h"
 
 #include "env/posix/posix.h"
@@ -49,7 +50,7 @@ static const char *const resolver_files[] = {"/etc/hosts", "/etc/resolv.conf"};
 static const char *const path_variables[] = {"LD_LIBRARY_PATH", "OPENSSL_CONF", "OPENSSL_MODULES",
                                              "SSL_CERT_DIR", "SSL_CERT_FILE"};
 
-static const char *copy(struct sandbox *sandbox, const char *text, size_t len)
+static const char *copy_text(struct sandbox *sandbox, const char *text, size_t len)
 {
     return arena_strndup(&sandbox->arena, text, len);
 }
@@ -61,7 +62,8 @@ static const char *parent_of(struct sandbox *sandbox, const char *path)
         len--;
     }
     const char *slash = memrchr(path, '/', len);
-    return slash == NULL ? "." : copy(sandbox, path, slash == path ? 1 : (size_t)(slash - path));
+    return slash == NULL ? "."
+                         : copy_text(sandbox, path, slash == path ? 1 : (size_t)(slash - path));
 }
 
 /* Returns the target as a path that is valid from the working directory, or NULL if `path` is not a symbolic link. */
@@ -72,12 +74,12 @@ static const char *link_target(struct sandbox *sandbox, const char *path)
     if (len <= 0) {
         return NULL;
     }
-    return target[0] == '/' ? copy(sandbox, target, (size_t)len)
+    return target[0] == '/' ? copy_text(sandbox, target, (size_t)len)
                             : arena_printf(&sandbox->arena, "%s/%.*s", parent_of(sandbox, path),
                                            (int)len, target);
 }
 
-/* Unlike realpath(), it also finds a target that does not exist. */
+/* Follows a chain of symbolic links to its end. Unlike realpath(), it also finds a target that does not exist. */
 static const char *final_target(struct sandbox *sandbox, const char *path)
 {
     const char *target = link_target(sandbox, path);
@@ -88,6 +90,7 @@ static const char *final_target(struct sandbox *sandbox, const char *path)
     return path;
 }
 
+/* Returns true if a grant of this kind covers the resolved path `real`: the path itself, an ancestor, or "/". */
 static bool is_granted(const struct sandbox *sandbox, enum grant_kind kind, const char *real)
 {
     LIST_FOR_EACH (&sandbox->grants, node) {
@@ -101,14 +104,14 @@ static bool is_granted(const struct sandbox *sandbox, enum grant_kind kind, cons
     return false;
 }
 
-/* Ignores a path that does not exist: whoever needs it reports that. */
+/* Adds a grant, unless an earlier one covers it. Ignores a path that does not exist: whoever needs it reports that. */
 static void grant(struct sandbox *sandbox, enum grant_kind kind, const char *path)
 {
     char real[PATH_MAX];
     if (realpath(path, real) != NULL && !is_granted(sandbox, kind, real)) {
         struct grant *added = ARENA_NEW(&sandbox->arena, struct grant);
         added->kind = kind;
-        added->path = copy(sandbox, real, strlen(real));
+        added->path = copy_text(sandbox, real, strlen(real));
         list_add_tail(&sandbox->grants, &added->link);
     }
 }
@@ -121,8 +124,8 @@ static bool is_special_file(const char *path)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-/* Operators move parts of the data to other disks with symbolic links. The process may not create links there, so it
- * cannot widen the sandbox of its next run. */
+/* Grants `path` and its entries down to `depth` levels, because operators move parts of the data to other disks with
+ * symbolic links. The process may not create links there, so it cannot widen the sandbox of its next run. */
 /* NOLINTNEXTLINE(misc-no-recursion): `depth` bounds it. */
 static void allow_contents(struct sandbox *sandbox, const char *path, unsigned depth)
 {
@@ -140,6 +143,8 @@ static void allow_contents(struct sandbox *sandbox, const char *path, unsigned d
     closedir(dir);
 }
 
+/* Returns true if the nearest existing ancestor of `path` is granted as data, so that the confined process can
+ * create it. */
 static bool can_be_created_later(struct sandbox *sandbox, const char *path)
 {
     char real[PATH_MAX];
@@ -156,8 +161,9 @@ static bool can_be_created_later(struct sandbox *sandbox, const char *path)
     return is_granted(sandbox, GRANT_DATA, real);
 }
 
-/* A WAL directory inside the data directory is not created here, because the contents of the data directory decide
- * whether a member is new. */
+/* Grants a directory, and creates it first unless the confined process can do so later. A WAL directory inside the
+ * data directory must not be created here, because the contents of the data directory decide whether a member is
+ * new. */
 static FALLIBLE allow_directory(struct sandbox *sandbox, const char *path, struct errbuf *why)
 {
     if (access(path, F_OK) != 0 && !can_be_created_later(sandbox, path)) {
@@ -167,6 +173,8 @@ static FALLIBLE allow_directory(struct sandbox *sandbox, const char *path, struc
     return ERR_OK;
 }
 
+/* Grants the directory of a log file, for rotation, and also that of a symbolic link to it. A device or pipe is
+ * granted without its directory. */
 static void allow_log(struct sandbox *sandbox, const char *path)
 {
     sandbox->has_logs = true;
@@ -180,7 +188,8 @@ static void allow_log(struct sandbox *sandbox, const char *path)
     grant(sandbox, GRANT_LOG, parent_of(sandbox, final_target(sandbox, path)));
 }
 
-/* The file is not created here, because the server must see that it is missing. */
+/* Grants the directory in which a missing file will be created. The file is not created here, because the server
+ * must see that it is missing. */
 static void allow_new_file(struct sandbox *sandbox, const char *path)
 {
     if (access(path, F_OK) != 0 && errno == ENOENT) {
@@ -188,7 +197,8 @@ static void allow_new_file(struct sandbox *sandbox, const char *path)
     }
 }
 
-/* The kernel creates a core dump with the rights of the process, unless it passes the dump to a program or socket. */
+/* Grants the directory that core_pattern names. The kernel creates a core dump with the permissions of the process,
+ * unless it passes the dump to a program ("|") or socket ("@"). */
 static void allow_core_dumps(struct sandbox *sandbox)
 {
     char pattern[PATH_MAX] = "core";
@@ -198,7 +208,9 @@ static void allow_core_dumps(struct sandbox *sandbox)
         fclose(file);
     }
     if (pattern[0] != '|' && pattern[0] != '@') {
-        const char *fixed = copy(sandbox, pattern, strcspn(pattern, "%\n"));
+        /* Cut the pattern at its first placeholder. The "x" stands for the file name, in case the rest ends in a
+         * slash. */
+        const char *fixed = copy_text(sandbox, pattern, strcspn(pattern, "%\n"));
         const char *directory = parent_of(sandbox, arena_printf(&sandbox->arena, "%sx", fixed));
         grant(sandbox, GRANT_LOG, directory);
         sandbox->writes_files = true;
@@ -211,9 +223,11 @@ static void allow_sanitizer_reports(struct sandbox *sandbox)
     static const char *const names[] = {"ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS"};
     static const char key[] = "log_path=";
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        for (const char *at = getenv(names[i]); at != NULL && (at = strstr(at, key)) != NULL;) {
-            at += sizeof(key) - 1;
-            grant(sandbox, GRANT_LOG, parent_of(sandbox, copy(sandbox, at, strcspn(at, ": "))));
+        for (const char *cursor = getenv(names[i]);
+             cursor != NULL && (cursor = strstr(cursor, key)) != NULL;) {
+            cursor += sizeof(key) - 1;
+            grant(sandbox, GRANT_LOG,
+                  parent_of(sandbox, copy_text(sandbox, cursor, strcspn(cursor, ": "))));
         }
     }
 #endif
@@ -221,7 +235,8 @@ static void allow_sanitizer_reports(struct sandbox *sandbox)
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* Links such as /lib and /var/run must not open all of the directory that holds them. */
+/* Returns true for a system directory that is too broad to grant, or one that cannot be resolved. Links such as /lib
+ * and /var/run must not open all of the directory that holds them. */
 static bool is_shared_directory(const char *directory)
 {
     static const char *const shared[] = {"/", "/dev", "/etc", "/home", "/run", "/var"};
@@ -233,29 +248,32 @@ static bool is_shared_directory(const char *directory)
     return is_shared;
 }
 
-/* Grants the directory of each symbolic link on the way, because a swapped link usually points to a new sibling of its
+/* Grants the directory of each symbolic link in `path`, because a swapped link usually points to a new sibling of its
  * old target. Returns the path of the file itself. */
 static const char *allow_link_directories(struct sandbox *sandbox, const char *path)
 {
-    size_t at = 1;
-    for (unsigned links = 0; links < LINKS_MAX && at <= strlen(path);) {
-        at += strcspn(path + at, "/");
-        const char *prefix = copy(sandbox, path, at);
+    size_t cursor = 1;
+    for (unsigned links = 0; links < LINKS_MAX && cursor <= strlen(path);) {
+        cursor += strcspn(path + cursor, "/");
+        const char *prefix = copy_text(sandbox, path, cursor);
         const char *target = link_target(sandbox, prefix);
         if (target == NULL) {
-            at++;
+            cursor++;
             continue;
         }
         if (!is_shared_directory(parent_of(sandbox, prefix))) {
             grant(sandbox, GRANT_READ, parent_of(sandbox, prefix));
         }
-        path = arena_printf(&sandbox->arena, "%s%s", target, path + at);
-        at = 1;
+        /* Replace the link with its target, and scan the new path from its beginning. */
+        path = arena_printf(&sandbox->arena, "%s%s", target, path + cursor);
+        cursor = 1;
         links++;
     }
     return path;
 }
 
+/* Grants reading of the directory of a certificate or key, so that the file can be replaced. A device or pipe is
+ * granted without its directory. */
 static void allow_key(struct sandbox *sandbox, const char *path)
 {
     grant(sandbox, GRANT_READ,
@@ -278,24 +296,26 @@ static void allow_system_files(struct sandbox *sandbox)
     }
 }
 
-/* The environment names paths, too. */
-static void note_variables(struct sandbox *sandbox)
+/* Adds requests for the paths in environment variables: systemd's notification socket, and path_variables. */
+static void request_environment_paths(struct sandbox *sandbox)
 {
-    const char *manager = getenv("NOTIFY_SOCKET");
-    if (manager != NULL && manager[0] == '/') {
-        sandbox_allow(sandbox, SANDBOX_READ, manager); /* Its directories must be searchable. */
+    const char *notify_socket = getenv("NOTIFY_SOCKET");
+    if (notify_socket != NULL && notify_socket[0] == '/') {
+        /* The socket's directories must be searchable. */
+        sandbox_allow(sandbox, SANDBOX_READ, notify_socket);
         sandbox_need(sandbox, SANDBOX_DIALS_UNIX_SOCKETS);
     }
     for (size_t i = 0; i < ARRAY_LEN(path_variables); i++) {
-        for (const char *at = getenv(path_variables[i]); at != NULL && *at != 0;) {
-            size_t len = strcspn(at, ":");
-            sandbox_allow(sandbox, SANDBOX_READ, copy(sandbox, at, len));
-            at += len + (at[len] == ':');
+        for (const char *cursor = getenv(path_variables[i]); cursor != NULL && *cursor != 0;) {
+            size_t len = strcspn(cursor, ":");
+            sandbox_allow(sandbox, SANDBOX_READ, copy_text(sandbox, cursor, len));
+            cursor += len + (cursor[len] == ':');
         }
     }
 }
 
-/* A path such as /proc/1/fd/1, the output of a container, is open only to a process that may trace its owner. */
+/* Returns true if `path`, or a link that it leads to, is in another process's /proc directory. Such a path, like
+ * /proc/1/fd/1 for the output of a container, is open only to a process that may trace that process. */
 static bool leads_through_other_process(struct sandbox *sandbox, const char *path)
 {
     static const char prefix[] = "/proc/";
@@ -313,7 +333,7 @@ static bool leads_through_other_process(struct sandbox *sandbox, const char *pat
 
 FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why)
 {
-    note_variables(sandbox);
+    request_environment_paths(sandbox);
     sandbox->reads_files = !list_empty(&sandbox->requests);
     LIST_FOR_EACH (&sandbox->requests, node) {
         const struct sandbox_request *request = CONTAINER_OF(node, struct sandbox_request, link);

@@ -39,7 +39,8 @@ struct sandbox {
     bool writes_files;
     bool reads_files; /* other than those of the system */
     bool has_logs;
-    /* A path through another process, which Landlock or fewer capabilities would close; or NULL. */
+    /* A configured path in another process's /proc directory, or NULL. Opening it needs permission to trace that
+     * process, which Landlock or dropping capabilities would take away. */
     const char *traced_path;
 };
 

@@ -20,14 +20,14 @@
 #include <unistd.h>
 
 #define INT_BITS 0xffffffffU /* The kernel ignores the upper half of an int argument. */
-#define BINARY_TREE 2
+#define BINARY_TREE 2 /* The value of SCMP_FLTATR_CTL_OPTIMIZE that sorts the rules into a tree. */
 #define NAMESPACE_FLAGS                                                                            \
     (CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |  \
      CLONE_NEWNET)
 #ifdef __s390__
-#define CLONE_FLAGS_AT 1
+#define CLONE_FLAGS_ARG 1
 #else
-#define CLONE_FLAGS_AT 0
+#define CLONE_FLAGS_ARG 0
 #endif
 
 static const char *const unconditional[] = {
@@ -66,7 +66,8 @@ static const char *const unconditional[] = {
 #endif
 };
 
-/* Others, such as TIOCSTI, could control a terminal or a file system. isatty() uses one of the last two. */
+/* The allowed ioctl requests. Others, such as TIOCSTI, could control a terminal or a file system. isatty() uses one
+ * of the last two. */
 static const unsigned long ioctl_requests[] = {
     FIOCLEX,    FIONBIO,     FIONREAD,   SIOCGIFINDEX, SIOCGIFNAME,
     SIOCOUTQ,   SIOCOUTQNSD, TIOCGWINSZ, TCGETS,
@@ -89,6 +90,7 @@ struct filter {
     int failure; /* the first negative errno value */
 };
 
+/* Allows the named call if all `count` conditions hold. Several rules for one call are alternatives. */
 static void allow_with(struct filter *filter, struct slice name, unsigned count,
                        const struct scmp_arg_cmp *conditions)
 {
@@ -119,12 +121,12 @@ static void allow_if(struct filter *filter, const char *name, unsigned argument,
     allow_with(filter, slice_str(name), 1, &condition);
 }
 
-/* Before Linux 6.2, Landlock lets O_RDONLY with O_TRUNC empty a file that is only readable. */
-static void allow_open(struct filter *filter, const char *name, unsigned flags_at)
+/* Allows every open except O_RDONLY with O_TRUNC: before Linux 6.2, Landlock lets that empty a read-only file. */
+static void allow_open(struct filter *filter, const char *name, unsigned flags_arg)
 {
-    allow_if(filter, name, flags_at, O_TRUNC, 0);
-    allow_if(filter, name, flags_at, O_WRONLY | O_RDWR, O_WRONLY);
-    allow_if(filter, name, flags_at, O_WRONLY | O_RDWR, O_RDWR);
+    allow_if(filter, name, flags_arg, O_TRUNC, 0);
+    allow_if(filter, name, flags_arg, O_WRONLY | O_RDWR, O_WRONLY);
+    allow_if(filter, name, flags_arg, O_WRONLY | O_RDWR, O_RDWR);
 }
 
 static void allow_sockets(struct filter *filter)
@@ -140,7 +142,8 @@ static void allow_sockets(struct filter *filter)
     allow_if(filter, "socket", 0, INT_BITS, AF_UNIX);
 }
 
-/* For the lease of env/posix/posix_steps.c. Any other signal could terminate the processes of a terminal. */
+/* Allows F_SETSIG only with SIGURG, for the file lease of env/posix/posix_steps.c. Any other signal could terminate
+ * the processes of a terminal. */
 static void allow_lease_signal(struct filter *filter)
 {
     const struct scmp_arg_cmp harmless[] = {
@@ -150,12 +153,13 @@ static void allow_lease_signal(struct filter *filter)
     allow_with(filter, SLICE("fcntl"), ARRAY_LEN(harmless), harmless);
 }
 
+/* Allows new threads but no new processes or namespaces, and calls that target only this process. */
 static void allow_own_process(struct filter *filter)
 {
     uint64_t self = (uint64_t)getpid();
-    allow_if(filter, "clone", CLONE_FLAGS_AT, CLONE_THREAD | NAMESPACE_FLAGS, CLONE_THREAD);
+    allow_if(filter, "clone", CLONE_FLAGS_ARG, CLONE_THREAD | NAMESPACE_FLAGS, CLONE_THREAD);
 #ifdef SANITIZED
-    allow_if(filter, "clone", CLONE_FLAGS_AT, CLONE_UNTRACED | NAMESPACE_FLAGS, CLONE_UNTRACED);
+    allow_if(filter, "clone", CLONE_FLAGS_ARG, CLONE_UNTRACED | NAMESPACE_FLAGS, CLONE_UNTRACED);
 #endif
     allow_if(filter, "kill", 0, INT_BITS, self);
     allow_if(filter, "tgkill", 0, INT_BITS, self);
@@ -166,7 +170,8 @@ static void allow_own_process(struct filter *filter)
 #endif
 }
 
-/* Landlock does not confine changes of mode and owner, so only log rotation gets them. */
+/* Allows chown, and chmod without the setuid and setgid bits. Landlock does not confine these calls, so they are
+ * allowed only if log rotation needs them. */
 static void allow_attributes(struct filter *filter)
 {
     allow_if(filter, "chmod", 1, S_ISUID | S_ISGID, 0);

@@ -1,10 +1,18 @@
-/* The caller's side of gRPC client calls: starting, sending, pausing, canceling and freeing them. */
+/* The caller's side of gRPC client calls: starting, sending, pausing, canceling and freeing them.
+ *
+ * A `struct grpc_stream` is one call, unary or streaming. Its `id` is 0 while it has no HTTP/2 stream: before the
+ * request is submitted, and after the stream has closed. `conn->stream` is something else, the connection's
+ * buffered socket (net/stream.h); stream_touch() schedules its write for the output phase.
+ *
+ * A draining connection accepts no new calls, and closes after the last one. A call that fails with `unseen` set
+ * cannot have been processed by the server. */
 #include "net/client/grpc_client_priv.h"
 
 #include "base/mem.h"
 
 #define METADATA_MAX 256
-#define SEND_HIGH ((size_t)256 * 1024)
+/* Queued request bytes at which a call stops being writable. */
+#define SEND_QUEUE_HIGH ((size_t)256 * 1024)
 
 /* ---- starting calls --------------------------------------------------------------------- */
 
@@ -34,7 +42,7 @@ void grpc__stream_submit(struct grpc_stream *stream)
     stream_touch(&conn->stream);
 }
 
-static struct slice keep(struct grpc_stream *stream, struct slice text)
+static struct slice copy_to_arena(struct grpc_stream *stream, struct slice text)
 {
     return slice_of(arena_dup(&stream->arena, text.data, text.len), text.len);
 }
@@ -50,6 +58,7 @@ static void field_add_static(struct grpc_stream *stream, struct slice name, stru
     stream->fields[stream->field_count - 1].is_static = true;
 }
 
+/* Builds the request's header fields. The array has room for the seven fixed fields and grpc-timeout. */
 static void fields_build(struct grpc_stream *stream, const char *path,
                          const struct grpc_metadata *metadata, size_t count)
 {
@@ -59,7 +68,7 @@ static void fields_build(struct grpc_stream *stream, const char *path,
     field_add_static(stream, SLICE(":method"), SLICE("POST"));
     field_add_static(stream, SLICE(":scheme"),
                      conn->options.tls == NULL ? SLICE("http") : SLICE("https"));
-    field_add(stream, SLICE(":path"), keep(stream, slice_str(path)));
+    field_add(stream, SLICE(":path"), copy_to_arena(stream, slice_str(path)));
     field_add(stream, SLICE(":authority"), slice_str(conn->authority));
     field_add_static(stream, SLICE("content-type"), SLICE("application/grpc"));
     field_add(stream, SLICE("user-agent"), slice_str(conn->user_agent));
@@ -69,12 +78,12 @@ static void fields_build(struct grpc_stream *stream, const char *path,
         if (grpc_metadata_is_binary(metadata[i].name)) {
             struct buf text = {0};
             grpc_metadata_encode(value, &text);
-            value = keep(stream, buf_slice(&text));
+            value = copy_to_arena(stream, buf_slice(&text));
             buf_fini(&text);
         } else {
-            value = keep(stream, value);
+            value = copy_to_arena(stream, value);
         }
-        field_add(stream, keep(stream, metadata[i].name), value);
+        field_add(stream, copy_to_arena(stream, metadata[i].name), value);
     }
 }
 
@@ -84,6 +93,7 @@ static void on_deadline(struct timer *timer)
     struct grpc_conn *conn = stream->conn;
     if (stream->id != 0) {
         h2_reset(conn->h2, stream->id, H2_CANCEL);
+        /* If nothing at all has arrived since the call began, the server may hang: test it with a ping. */
         if (conn->options.is_one_of_several && !conn->is_silent &&
             stream->received_before == conn->received_bytes) {
             grpc__conn_suspect(conn);
@@ -183,6 +193,7 @@ struct grpc_stream *grpc_stream_open(struct grpc_conn *conn, const char *path,
 
 /* ---- using streams ---------------------------------------------------------------------- */
 
+/* Notifies the HTTP/2 session that the request body has grown or ended. */
 static void body_changed(struct grpc_stream *stream)
 {
     if (stream->id != 0) {
@@ -216,7 +227,7 @@ bool grpc_stream_is_draining(const struct grpc_stream *stream)
 
 bool grpc_stream_writable(struct grpc_stream *stream)
 {
-    bool writable = stream->is_ended || stream->body.len < SEND_HIGH;
+    bool writable = stream->is_ended || stream->body.len < SEND_QUEUE_HIGH;
     stream->wants_writable = !writable;
     return writable;
 }
@@ -230,17 +241,20 @@ void grpc_stream_pause(struct grpc_stream *stream, bool paused)
     if (paused) {
         return;
     }
+    /* Resume: deliver the input that was buffered during the pause. A handler may pause the call again. */
     struct buf input = stream->paused;
     struct slice rest = slice_skip(buf_slice(&input), stream->paused_at);
     stream->paused = (struct buf){0};
     stream->paused_at = 0;
     rest = grpc__stream_deliver(stream, rest);
-    if (rest.len > 0) { /* Copying the rest after each message would take quadratic time. */
+    /* If it did, keep the buffer and an offset: copying the rest after each message would take quadratic time. */
+    if (rest.len > 0) {
         stream->paused = input;
         stream->paused_at = input.len - rest.len;
     } else {
         buf_fini(&input);
     }
+    /* Reopen the flow-control window, which stayed closed for the buffered bytes. */
     if (stream->id != 0 && !stream->is_paused && stream->unconsumed > 0) {
         h2_consume(stream->conn->h2, stream->id, stream->unconsumed);
         stream->unconsumed = 0;
@@ -251,6 +265,8 @@ void grpc_stream_pause(struct grpc_stream *stream, bool paused)
     }
 }
 
+/* Marks a long-lived call. Drains the connection when such calls reach 3/4 of the server's stream limit, so that
+ * other calls do not queue behind them forever. */
 void grpc_stream_set_lasting(struct grpc_stream *stream)
 {
     struct grpc_conn *conn = stream->conn;
@@ -265,6 +281,8 @@ void grpc_stream_set_lasting(struct grpc_stream *stream)
     }
 }
 
+/* Declares that the server may hold `bytes` unread bytes of this call indefinitely. Drains the connection before
+ * their sum makes the server stop starting calls on it. */
 void grpc_stream_set_backlog(struct grpc_stream *stream, uint32_t bytes)
 {
     /* A member allows a connection 16 MiB, and counts at most 4 MiB for one call. */
@@ -281,6 +299,7 @@ void grpc_stream_set_backlog(struct grpc_stream *stream, uint32_t bytes)
     }
 }
 
+/* Makes a unary call pass its response to `sink` in pieces, instead of buffering it. */
 void grpc_stream_set_sink(struct grpc_stream *stream, struct grpc_sink *sink)
 {
     ASSERT(stream->unary != NULL);

@@ -92,9 +92,9 @@ struct grpc_stream {
     uint32_t sink_left; /* The bytes of the message that the sink has yet to receive. */
     struct buf reply;   /* unary */
     struct buf inflated;
-    struct buf paused;
-    size_t paused_at; /* The bytes of `paused` before this offset have been delivered. */
-    size_t unconsumed;
+    struct buf paused; /* input that arrived during a pause */
+    size_t paused_at;  /* The bytes of `paused` before this offset have been delivered. */
+    size_t unconsumed; /* buffered bytes not yet returned to the flow-control window */
     bool is_paused;
     bool has_reply;
     bool has_head; /* The final response header has arrived. */

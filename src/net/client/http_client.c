@@ -1,8 +1,14 @@
-/* A call goes from DIALING to UP, where it has a stream, and then to OVER. A call that keeps its connection becomes
- * IDLE after the response, and is UP again when the next call reuses it.
+/* A call is one request and its connection:
  *
- * One timer serves all deadlines of a call. Traffic does not restart it: when it fires, it checks whether any bytes
- * have moved since, and if so, is set again. */
+ *   DIALING --connected--> UP --response, error or cancel--> OVER
+ *                          UP --response, with keep-alive--> IDLE --reused by the next call--> UP
+ *                                                            IDLE --timeout, input or close--> OVER
+ *
+ * A failed or canceled dial also leads to OVER.
+ *
+ * One timer serves three deadlines: total_at for the whole call, inactivity_deadline(), and ack_due_at, which
+ * detects a dead host behind a reused connection. Traffic does not restart the timer: when it fires, it computes
+ * the deadlines again, and is set again if none has passed. */
 #include "net/client/http_client.h"
 
 #include "base/mem.h"
@@ -14,8 +20,8 @@
 #include <stdio.h>
 
 #define USER_AGENT "etcd.c"
-/* room() requests the next piece of a streamed body when at most this many bytes are queued. */
-#define BODY_LOW ((uint64_t)128 * 1024)
+/* handler->room() requests the next piece of a streamed body when at most this many bytes are queued. */
+#define BODY_LOW_WATERMARK ((uint64_t)128 * 1024)
 /* The number of idle connections, and how long each is kept. That is longer than the interval between probes of a
  * peer, and shorter than the idle timeouts of servers (etcd's peer port: 5 minutes; nginx: 75 s). */
 #define IDLE_MAX 64
@@ -53,19 +59,19 @@ struct http_call {
     char *address; /* for error messages: "tcp 10.0.0.1:2380" */
     struct errbuf why;
     struct timer timer;
-    uint64_t connect_ns;
+    uint64_t connect_ns; /* These three are the limits of http_call_options; 0: none. */
     uint64_t silence_ns;
     uint64_t write_ns;
-    mono_ns total_at;    /* UINT64_MAX: never */
-    mono_ns heard_at;    /* when bytes last arrived, or the connection was established */
+    mono_ns total_at;      /* UINT64_MAX: never */
+    mono_ns last_input_at; /* the last input, or when the call last began to wait for it */
     mono_ns ack_due_at;  /* When to check that TCP has delivered the request; UINT64_MAX: never. */
     bool is_in_callback; /* handler->end() is running */
-    bool is_open;        /* the request body is streamed, and not complete yet */
+    bool is_body_open;   /* the request body is streamed, and not complete yet */
     bool awaits_piece;   /* room() was called, and the piece has not been written yet */
-    bool keeps;
+    bool keep_alive;     /* the connection may be reused */
     bool is_reused;
-    bool was_sent;
-    char *url;        /* only with `keeps`: identifies the connection for reuse */
+    bool was_sent;    /* some of the request may have reached the server */
+    char *url;        /* only with `keep_alive`: identifies the connection for reuse */
     struct list link; /* client->idle */
 };
 
@@ -158,14 +164,20 @@ static struct http_call *idle_take(struct http_client *client, const char *url)
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
-/* Returns the time at which the call times out unless bytes are transferred, or UINT64_MAX for never. */
-static mono_ns silent_at(const struct http_call *call)
+/* Returns the time at which the call times out unless bytes are transferred, or UINT64_MAX for never. The limit is:
+ *
+ *   while dialing             connect_ns
+ *   in the TLS handshake      connect_ns + silence_ns; none if silence_ns is 0
+ *   while paused              none
+ *   with unsent output        the smaller of write_ns and silence_ns, ignoring one that is 0
+ *   otherwise                 silence_ns */
+static mono_ns inactivity_deadline(const struct http_call *call)
 {
     /* A handshake needs CPU time at both ends. If the short limit of a dial ended it, busy peers
      * would only redo each other's handshakes. It has a timeout of its own, as in upstream etcd. */
     if (tls_is_handshaking(call->dial)) {
         return call->silence_ns == 0 ? UINT64_MAX
-                                     : call->heard_at + call->connect_ns + call->silence_ns;
+                                     : call->last_input_at + call->connect_ns + call->silence_ns;
     }
     uint64_t limit = call->state == CALL_DIALING ? call->connect_ns
                      : call->stream.is_paused    ? 0
@@ -174,13 +186,13 @@ static mono_ns silent_at(const struct http_call *call)
                      : call->silence_ns == 0     ? call->write_ns
                                                  : MIN(call->silence_ns, call->write_ns);
     mono_ns sent_at = call->state == CALL_DIALING ? 0 : call->stream.sent_at;
-    mono_ns moved_at = MAX(sent_at, call->heard_at);
-    return limit == 0 ? UINT64_MAX : moved_at + limit;
+    mono_ns last_traffic_at = MAX(sent_at, call->last_input_at);
+    return limit == 0 ? UINT64_MAX : last_traffic_at + limit;
 }
 
-static void timer_set(struct http_call *call)
+static void arm_timer(struct http_call *call)
 {
-    mono_ns due = silent_at(call);
+    mono_ns due = inactivity_deadline(call);
     due = MIN(call->total_at, due);
     due = MIN(call->ack_due_at, due);
     if (due != UINT64_MAX) {
@@ -201,8 +213,8 @@ static void on_timer(struct timer *timer)
         call_end(call, ERR_INVALID, call->why.text);
         return;
     }
-    const char *unresolved = net_connect_lookup(call->dial);
-    if (unresolved != NULL && (now >= call->total_at || now >= silent_at(call))) {
+    const char *unresolved = net_connect_lookup(call->dial); /* the name that awaits DNS, or NULL */
+    if (unresolved != NULL && (now >= call->total_at || now >= inactivity_deadline(call))) {
         errf(&why, ERR_TIMEOUT, NET_LOOKUP_TIMEOUT, unresolved);
         call_end(call, ERR_TIMEOUT, why.text);
         return;
@@ -214,14 +226,15 @@ static void on_timer(struct timer *timer)
     bool is_unreachable = false;
     if (now >= call->ack_due_at) {
         call->ack_due_at = UINT64_MAX;
-        /* Half of the limit allows for the kernel's coarse clock. */
+        /* The host is unreachable if TCP has left the request unacknowledged. Half of the limit allows for the
+         * kernel's coarse clock. */
         is_unreachable = sock_unacked_ns(call->stream.sock) >= call->write_ns / 2;
     }
-    if (!is_unreachable && now < silent_at(call)) {
-        timer_set(call);
+    if (!is_unreachable && now < inactivity_deadline(call)) {
+        arm_timer(call);
         return;
     }
-    /* During the TLS handshake the host has been reached, and it is the process that is silent. */
+    /* A timeout in the TLS handshake is reported as "read": the host was reached, but the server is silent. */
     bool is_dial = call->state == CALL_DIALING && !tls_is_handshaking(call->dial);
     errf(&why, ERR_TIMEOUT, "%s %s: i/o timeout", is_dial ? "dial" : "read", call->address);
     call_end(call, ERR_TIMEOUT, why.text);
@@ -261,9 +274,10 @@ static void on_input(struct stream *stream, struct slice bytes)
     if (call->state != CALL_UP) {
         return;
     }
-    call->heard_at = loop_now(call->client->loop);
+    call->last_input_at = loop_now(call->client->loop);
     enum err err = http1_reader_feed(call->response, bytes, &why);
-    if (err == ERR_OK && call->keeps && http1_reader_keeps_alive(call->response) &&
+    /* ERR_OK: the response is complete. ERR_AGAIN: it needs more bytes. ERR_CANCELED: a callback closed the call. */
+    if (err == ERR_OK && call->keep_alive && http1_reader_keeps_alive(call->response) &&
         stream->out.len == 0 && call->client->idle_count < call->client->idle_max) {
         call_keep_idle(call);
     } else if (err != ERR_AGAIN && err != ERR_CANCELED) {
@@ -271,19 +285,21 @@ static void on_input(struct stream *stream, struct slice bytes)
     }
 }
 
+/* Runs before the stream writes, and requests the next piece of a streamed body. Returns true if the handler has
+ * already supplied that piece and more may follow. */
 static bool on_fill(struct stream *stream)
 {
     struct http_call *call = call_of(stream);
     call->was_sent = true; /* The stream writes after this function. */
-    if (call->state == CALL_UP && call->is_open && !call->awaits_piece &&
-        stream->out.len <= BODY_LOW) {
+    if (call->state == CALL_UP && call->is_body_open && !call->awaits_piece &&
+        stream->out.len <= BODY_LOW_WATERMARK) {
         call->awaits_piece = true;
         call->handler->room(call, call->ctx);
     }
-    return call->state == CALL_UP && call->is_open && !call->awaits_piece;
+    return call->state == CALL_UP && call->is_body_open && !call->awaits_piece;
 }
 
-/* A chunk of the body (RFC 9112 section 7.1). */
+/* Queues the bytes as one chunk of the body (RFC 9112 section 7.1). */
 void http_call_write(struct http_call *call, struct slice bytes)
 {
     char size[24];
@@ -303,7 +319,7 @@ void http_call_write_end(struct http_call *call)
 {
     ASSERT(call->awaits_piece);
     call->awaits_piece = false;
-    call->is_open = false;
+    call->is_body_open = false;
     if (call->state == CALL_UP) {
         outq_append(&call->stream.out, "0\r\n\r\n", 5);
         stream_touch(&call->stream);
@@ -341,8 +357,8 @@ static void send_request(struct http_call *call)
     outq_append(&call->stream.out, call->request.data, call->request.len);
     buf_fini(&call->request);
     stream_touch(&call->stream);
-    call->heard_at = loop_now(call->client->loop);
-    timer_set(call);
+    call->last_input_at = loop_now(call->client->loop);
+    arm_timer(call);
 }
 
 static void on_connect(struct sock *sock, const struct errbuf *why, void *ctx)
@@ -387,8 +403,9 @@ static void dial(struct http_call *call, const struct http_proxy *proxy, const c
 }
 
 /* Builds the request and, unless the connection is reused, dials the address in the URL. */
-static FALLIBLE dial_url(struct http_call *call, const struct http_call_options *options,
-                         struct arena *arena, struct errbuf *why)
+static FALLIBLE build_request_and_dial(struct http_call *call,
+                                       const struct http_call_options *options, struct arena *arena,
+                                       struct errbuf *why)
 {
     struct url url;
     struct http1_field *fields = arena_alloc(arena, (options->field_count + 3) * sizeof(*fields));
@@ -411,6 +428,7 @@ static FALLIBLE dial_url(struct http_call *call, const struct http_call_options 
     if (!is_unix) {
         TRY(select_proxy(call->client, arena, is_secure, url.hostname, port, &proxy, why));
     }
+    /* A plain HTTP request goes to the proxy with the whole URL as its target; HTTPS uses a tunnel instead. */
     if (proxy.host != NULL && !is_secure) {
         target = arena_printf(arena, "http://%s%s", url.host, options->path);
         if (proxy.authorization != NULL) {
@@ -426,7 +444,7 @@ static FALLIBLE dial_url(struct http_call *call, const struct http_call_options 
     if (!has_agent) {
         fields[field_count++] = (struct http1_field){SLICE("User-Agent"), SLICE(USER_AGENT)};
     }
-    if (call->is_open) {
+    if (call->is_body_open) {
         fields[field_count++] = (struct http1_field){SLICE("Transfer-Encoding"), SLICE("chunked")};
     }
     http1_request_head(&call->request, options->method, target,
@@ -456,12 +474,12 @@ static FALLIBLE dial_url(struct http_call *call, const struct http_call_options 
 struct http_call *http_call_start(struct http_client *client,
                                   const struct http_call_options *options)
 {
-    struct http_call *call = options->keeps ? idle_take(client, options->url) : NULL;
+    struct http_call *call = options->keep_alive ? idle_take(client, options->url) : NULL;
     if (call == NULL) {
         call = NEW(struct http_call);
         timer_init(&call->timer, on_timer);
-        call->keeps = options->keeps;
-        call->url = options->keeps ? mem_strdup(options->url) : NULL;
+        call->keep_alive = options->keep_alive;
+        call->url = options->keep_alive ? mem_strdup(options->url) : NULL;
     }
     struct http1_reader_options reader_options = {
         .head_max = HTTP_CLIENT_HEAD_MAX,
@@ -476,24 +494,25 @@ struct http_call *http_call_start(struct http_client *client,
     call->client = client;
     call->handler = options->handler;
     call->ctx = options->ctx;
-    call->is_open = options->handler->room != NULL;
+    call->is_body_open = options->handler->room != NULL;
     call->response = http1_reader_new(&reader_options);
     call->connect_ns = options->connect_ns;
     call->silence_ns = options->silence_ns;
     call->write_ns = options->write_ns;
     call->total_at = options->total_ns == 0 ? UINT64_MAX : now + options->total_ns;
-    call->heard_at = now;
+    call->last_input_at = now;
     call->is_reused = call->state == CALL_IDLE;
     call->was_sent = false;
     call->ack_due_at = call->is_reused && call->write_ns != 0 ? now + call->write_ns : UINT64_MAX;
     client->call_count++;
     arena_init(&arena);
-    enum err err = dial_url(call, options, &arena, &call->why);
+    enum err err = build_request_and_dial(call, options, &arena, &call->why);
     if (err == ERR_OK && call->state == CALL_IDLE) {
         send_request(call);
     } else if (err == ERR_OK) {
-        timer_set(call);
+        arm_timer(call);
     } else {
+        /* Report the error from the timer, because no callback may run inside this function. */
         timer_start(client->loop, &call->timer, now);
     }
     arena_fini(&arena);
@@ -512,8 +531,8 @@ void http_call_pause(struct http_call *call, bool paused)
 {
     if (call->state == CALL_UP && call->stream.is_paused != paused) {
         stream_pause(&call->stream, paused);
-        call->heard_at = loop_now(call->client->loop);
-        timer_set(call);
+        call->last_input_at = loop_now(call->client->loop);
+        arm_timer(call);
     }
 }
 

@@ -1,7 +1,7 @@
 /* An HTTP/1.1 client. A request may have a body, and the response is delivered as it arrives.
  *
  * By default each request has its own connection, which closes with it, because most callers hold a stream open for
- * days or send a request only every few seconds. A caller with frequent requests sets `keeps` to reuse the
+ * days or send a request only every few seconds. A caller with frequent requests sets `keep_alive` to reuse the
  * connections of earlier calls to the same URL. The size of a response body is not limited here; callers must limit
  * it.
  *
@@ -29,7 +29,7 @@ void http_client_use_tls(struct http_client *client, struct tls *tls);
 /* Sends all later calls through this proxy, instead of the one that the environment selects
  * (net/client/http_proxy.h). The URL is copied. */
 void http_client_use_proxy(struct http_client *client, const char *url);
-/* Sets how many idle connections are kept for calls with `keeps`. The default is 64. */
+/* Sets how many idle connections are kept for calls with `keep_alive`. The default is 64. */
 void http_client_keep_idle(struct http_client *client, size_t max);
 /* Closes the idle connections to this URL. */
 void http_client_close_idle(struct http_client *client, const char *url);
@@ -59,9 +59,9 @@ struct http_call_options {
     const struct http_field *fields;
     size_t field_count;
     struct slice body; /* {NULL, 0}: there is none, or it is streamed with handler->room() */
-    /* Keep-alive: reuses an idle connection, and keeps it for a later call with `keeps`. A reused connection may
+    /* Keep-alive: reuses an idle connection, and keeps it for a later call with `keep_alive`. A reused connection may
      * turn out to be broken: see http_call_is_reused(). */
-    bool keeps;
+    bool keep_alive;
     uint64_t connect_ns; /* for TCP, without the TLS handshake; 0: no limit but the system's */
     uint64_t silence_ns; /* once connected, the longest time without traffic; 0: no limit */
     /* The limit on a request that makes no progress, or that the server's host does not

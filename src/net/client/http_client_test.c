@@ -178,7 +178,7 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
 static const struct http_call_handler handler = {.head = on_head, .body = on_body, .end = on_end};
 
 static void start_as(struct world *w, struct result *result, const char *url, const char *path,
-                     struct slice body, bool keeps)
+                     struct slice body, bool keep_alive)
 {
     const struct http_field type = {SLICE("Content-Type"), SLICE("text/x")};
     struct http_call_options options = {
@@ -188,7 +188,7 @@ static void start_as(struct world *w, struct result *result, const char *url, co
         .fields = &type,
         .field_count = 1,
         .body = body,
-        .keeps = keeps,
+        .keep_alive = keep_alive,
         .connect_ns = NS_PER_SEC,
         .silence_ns = 5 * NS_PER_SEC,
         .handler = &handler,

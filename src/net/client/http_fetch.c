@@ -1,3 +1,5 @@
+/* A fetch makes one http_call, and another for each redirect. Its timer has two uses: while `call` is set, it is
+ * the timeout for the response header; while `call` is NULL, it reports `failure`. */
 #include "net/client/http_fetch.h"
 
 #include "base/mem.h"
@@ -7,18 +9,18 @@ struct http_fetch {
     struct loop *loop;
     struct arena arena;                /* holds the copies that `options` points to */
     struct http_fetch_options options; /* with url and target of the latest redirect */
-    struct http_call *call;            /* NULL: the timer will report `refusal` */
+    struct http_call *call;            /* NULL: the timer will report `failure` */
     struct timer timer;
-    mono_ns head_at; /* UINT64_MAX: never */
-    mono_ns total_at;
+    mono_ns header_deadline; /* the deadline for the final response header; UINT64_MAX: none */
+    mono_ns total_deadline;  /* the deadline for the whole fetch; UINT64_MAX: none */
     struct buf body;
     struct http_fetch_response response; /* filled in from the response header */
     unsigned redirects;
-    struct http_fetch_response refusal; /* the error that the timer reports */
-    bool is_in_callback;
+    struct http_fetch_response failure; /* the error that the timer reports */
+    bool is_in_callback;                /* done() is running, so a cancel must not free the fetch */
 };
 
-static const char *copy(struct arena *arena, const char *text)
+static const char *copy_text(struct arena *arena, const char *text)
 {
     return arena_strndup(arena, text, strlen(text));
 }
@@ -37,7 +39,7 @@ static void fetch_free(struct http_fetch *fetch)
     mem_free(fetch);
 }
 
-static void finish(struct http_fetch *fetch, const struct http_fetch_response *response)
+static void report_and_free(struct http_fetch *fetch, const struct http_fetch_response *response)
 {
     fetch->is_in_callback = true;
     fetch->options.done(fetch, response, fetch->options.ctx);
@@ -45,10 +47,10 @@ static void finish(struct http_fetch *fetch, const struct http_fetch_response *r
 }
 
 /* Fails the fetch. The timer reports it, so that done() never runs while a response is being read or a call started. */
-static void refuse(struct http_fetch *fetch, enum err err, const char *why)
+static void fail_later(struct http_fetch *fetch, enum err err, const char *why)
 {
     http_call_cancel(&fetch->call);
-    fetch->refusal = (struct http_fetch_response){.err = err, .why = why};
+    fetch->failure = (struct http_fetch_response){.err = err, .why = why};
     timer_start(fetch->loop, &fetch->timer, loop_now(fetch->loop));
 }
 
@@ -84,9 +86,9 @@ static void redirect(struct http_fetch *fetch)
 {
     struct slice location;
     if (!http_call_field(fetch->call, "Location", &location) || location.len == 0) {
-        refuse(fetch, ERR_INVALID, "location header not set");
+        fail_later(fetch, ERR_INVALID, "location header not set");
     } else if (++fetch->redirects > HTTP_FETCH_REDIRECTS_MAX) {
-        refuse(fetch, ERR_INVALID, "client: too many redirects");
+        fail_later(fetch, ERR_INVALID, "client: too many redirects");
     } else {
         set_location(fetch, location);
         send_request(fetch);
@@ -111,7 +113,7 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct http_fetch *fetch = ctx;
     if (bytes.len > fetch->options.response_max - fetch->body.len) {
-        refuse(fetch, ERR_TOO_LARGE, "the HTTP response body exceeds the size limit");
+        fail_later(fetch, ERR_TOO_LARGE, "the HTTP response body exceeds the size limit");
     } else {
         buf_append_slice(&fetch->body, bytes);
     }
@@ -127,7 +129,7 @@ static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
     fetch->response.err = err;
     fetch->response.why = why;
     fetch->response.body = buf_slice(&fetch->body);
-    finish(fetch, &fetch->response);
+    report_and_free(fetch, &fetch->response);
 }
 
 static void on_timer(struct timer *timer)
@@ -135,9 +137,10 @@ static void on_timer(struct timer *timer)
     struct http_fetch *fetch = CONTAINER_OF(timer, struct http_fetch, timer);
     if (fetch->call != NULL) {
         http_call_cancel(&fetch->call);
-        fetch->refusal = (struct http_fetch_response){.err = ERR_TIMEOUT, .why = HTTP_FETCH_SILENT};
+        fetch->failure =
+            (struct http_fetch_response){.err = ERR_TIMEOUT, .why = HTTP_FETCH_HEADER_TIMEOUT};
     }
-    finish(fetch, &fetch->refusal);
+    report_and_free(fetch, &fetch->failure);
 }
 
 static const struct http_call_handler handler = {.head = on_head, .body = on_body, .end = on_end};
@@ -146,8 +149,8 @@ static void send_request(struct http_fetch *fetch)
 {
     const struct http_fetch_options *options = &fetch->options;
     mono_ns now = loop_now(fetch->loop);
-    if (fetch->total_at <= now) {
-        refuse(fetch, ERR_TIMEOUT, HTTP_FETCH_LATE);
+    if (fetch->total_deadline <= now) {
+        fail_later(fetch, ERR_TIMEOUT, HTTP_FETCH_TOTAL_TIMEOUT);
         return;
     }
     if (options->sends != NULL) {
@@ -163,17 +166,17 @@ static void send_request(struct http_fetch *fetch)
         .fields = options->fields,
         .field_count = options->field_count,
         .body = options->body,
-        .keeps = options->keeps,
+        .keep_alive = options->keep_alive,
         .connect_ns = options->connect_ns,
-        .total_ns = fetch->total_at == UINT64_MAX ? 0 : fetch->total_at - now,
+        .total_ns = fetch->total_deadline == UINT64_MAX ? 0 : fetch->total_deadline - now,
         .handler = &handler,
         .ctx = fetch,
     };
     fetch->response.status = 0;
     buf_reset(&fetch->body);
     fetch->call = http_call_start(fetch->client, &call);
-    if (fetch->head_at != UINT64_MAX) {
-        timer_start(fetch->loop, &fetch->timer, fetch->head_at);
+    if (fetch->header_deadline != UINT64_MAX) {
+        timer_start(fetch->loop, &fetch->timer, fetch->header_deadline);
     }
 }
 
@@ -193,13 +196,13 @@ struct http_fetch *http_fetch_start(struct http_client *client,
                                         copy_slice(arena, options->fields[i].value)};
     }
     fetch->options.fields = fields;
-    fetch->options.url = copy(arena, options->url);
-    fetch->options.method = copy(arena, options->method);
-    fetch->options.target = copy(arena, options->target);
+    fetch->options.url = copy_text(arena, options->url);
+    fetch->options.method = copy_text(arena, options->method);
+    fetch->options.target = copy_text(arena, options->target);
     fetch->options.body = copy_slice(arena, options->body);
     mono_ns now = loop_now(fetch->loop);
-    fetch->head_at = options->head_ns == 0 ? UINT64_MAX : now + options->head_ns;
-    fetch->total_at = options->total_ns == 0 ? UINT64_MAX : now + options->total_ns;
+    fetch->header_deadline = options->head_ns == 0 ? UINT64_MAX : now + options->head_ns;
+    fetch->total_deadline = options->total_ns == 0 ? UINT64_MAX : now + options->total_ns;
     send_request(fetch);
     return fetch;
 }

@@ -16,8 +16,8 @@
 struct http_fetch;
 struct http_fetch_response {
     /* ERR_OK         a response arrived, whatever its status; otherwise `why` has the error message
-     * ERR_TIMEOUT    no response header within head_ns (HTTP_FETCH_SILENT), total_ns has passed (HTTP_FETCH_LATE),
-     *                or connecting took too long
+     * ERR_TIMEOUT    no response header within head_ns (HTTP_FETCH_HEADER_TIMEOUT), total_ns has passed
+     *                (HTTP_FETCH_TOTAL_TIMEOUT), or connecting took too long
      * ERR_TOO_LARGE  the body is longer than response_max
      * others         see http_call_handler.end() */
     enum err err;
@@ -27,8 +27,8 @@ struct http_fetch_response {
     int64_t certificate_expiry; /* see http_call_certificate_expiry() */
     mono_ns head_at;            /* when the response began */
 };
-#define HTTP_FETCH_SILENT "exceeded header timeout"
-#define HTTP_FETCH_LATE "context deadline exceeded"
+#define HTTP_FETCH_HEADER_TIMEOUT "exceeded header timeout"
+#define HTTP_FETCH_TOTAL_TIMEOUT "context deadline exceeded"
 
 typedef void http_fetch_done_fn(struct http_fetch *fetch,
                                 const struct http_fetch_response *response, void *ctx);
@@ -42,7 +42,7 @@ struct http_fetch_options {
     struct slice body; /* {NULL, 0}: none */
     size_t response_max;
     bool ignores_redirects; /* A redirect is a response like any other. */
-    bool keeps;             /* as in http_call_options */
+    bool keep_alive;        /* as in http_call_options */
     uint64_t connect_ns;    /* as in http_call_options; 0: no limit, here and below */
     uint64_t head_ns;       /* until the header of the final response */
     uint64_t total_ns;

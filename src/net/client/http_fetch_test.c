@@ -204,14 +204,14 @@ TEST(http_fetch, an_answer_has_limits_for_its_length_and_for_its_time)
     assert_false(result.is_over);
     run_for(&w, 200 * NS_PER_MS);
     assert_int_equal(result.err, ERR_TIMEOUT);
-    assert_string_equal(result.why, HTTP_FETCH_LATE);
+    assert_string_equal(result.why, HTTP_FETCH_TOTAL_TIMEOUT);
     fini(&result);
 
     sim_net_delay(w.net, 3 * NS_PER_SEC);
     start(&w, &result, "/here");
     run_for(&w, 1100 * NS_PER_MS);
     assert_int_equal(result.err, ERR_TIMEOUT);
-    assert_string_equal(result.why, HTTP_FETCH_SILENT);
+    assert_string_equal(result.why, HTTP_FETCH_HEADER_TIMEOUT);
     fini(&result);
     world_fini(&w);
 }

@@ -14,7 +14,7 @@ struct address {
 
 static const struct address ipv4_prefix = {{[10] = 0xff, [11] = 0xff}};
 
-/* Returns the number of bits that the text spells out, or 0 if it is not an IP address. */
+/* Parses an IP address. Returns its width in bits, 32 or 128, or 0 if the text is not an address. */
 static unsigned address_parse(struct slice text, struct address *out)
 {
     uint8_t bytes[16];
@@ -28,6 +28,7 @@ static unsigned address_parse(struct slice text, struct address *out)
     return (unsigned)len * 8;
 }
 
+/* Returns true if the first `bits` bits of the two addresses are equal. */
 static bool share_prefix(const struct address *a, const struct address *b, unsigned bits)
 {
     unsigned whole = bits / 8;
@@ -47,6 +48,8 @@ static bool is_loopback(const struct address *address)
                             : share_prefix(address, &ipv6_loopback, 128);
 }
 
+/* Returns true if `cidr` is a network such as "10.0.0.0/8" that contains the address. An IPv4 prefix follows the 96
+ * bits of the mapped form. */
 static bool network_contains(struct slice cidr, const struct address *address)
 {
     struct slice base;
@@ -95,12 +98,13 @@ static bool entry_matches(struct slice entry, const char *host, const struct add
     return address_parse(name, &listed) != 0 && share_prefix(&listed, address, 128);
 }
 
+/* Returns true if the destination is reached without a proxy: it is local, or matches NO_PROXY. */
 static bool is_exempt(const char *no_proxy, const char *host, const char *port)
 {
     struct address address;
-    struct slice unzoned;
-    slice_split(slice_str(host), '%', &unzoned);
-    bool is_address = address_parse(unzoned, &address) != 0;
+    struct slice without_zone;
+    slice_split(slice_str(host), '%', &without_zone);
+    bool is_address = address_parse(without_zone, &address) != 0;
     if (host[0] == 0 || strcmp(host, "localhost") == 0 || strcmp(port, "unix") == 0 ||
         (is_address && is_loopback(&address))) {
         return true;
@@ -123,18 +127,19 @@ static const char *variable(const struct env *env, const char *upper, const char
     return value[0] != 0 || env->variable == NULL ? value : env->variable(lower);
 }
 
-/* Encodes the user information of a URL that url_parse() has accepted (RFC 7617). */
+/* Builds the Proxy-Authorization value (RFC 7617) from the percent-encoded "user:password@" that begins
+ * `authority`. url_parse() must have accepted the URL. */
 static const char *basic_authorization(struct arena *arena, const char *authority)
 {
     struct buf plain = {0};
     struct buf value = {0};
     const char *end = memrchr(authority, '@', strcspn(authority, "/?#"));
-    for (const char *at = authority; end != NULL && at < end; at++) {
-        uint64_t byte = (uint8_t)*at;
-        if (*at == '%' && end - at > 2 && hex_value((uint8_t)at[1]) >= 0 &&
-            hex_value((uint8_t)at[2]) >= 0) {
-            byte = (uint64_t)(hex_value((uint8_t)at[1]) << 4 | hex_value((uint8_t)at[2]));
-            at += 2;
+    for (const char *cursor = authority; end != NULL && cursor < end; cursor++) {
+        uint64_t byte = (uint8_t)*cursor;
+        if (*cursor == '%' && end - cursor > 2 && hex_value((uint8_t)cursor[1]) >= 0 &&
+            hex_value((uint8_t)cursor[2]) >= 0) {
+            byte = (uint64_t)(hex_value((uint8_t)cursor[1]) << 4 | hex_value((uint8_t)cursor[2]));
+            cursor += 2;
         }
         buf_append_byte(&plain, (uint8_t)byte);
     }
@@ -152,9 +157,9 @@ FALLIBLE http_proxy_parse(struct arena *arena, const char *url, enum http_proxy_
                           struct http_proxy *out, struct errbuf *why)
 {
     struct url parsed;
-    struct errbuf unsafe; /* This message quotes the URL with its password. */
+    struct errbuf parse_why; /* Discarded, because it quotes the URL with its password. */
     url = strstr(url, "://") != NULL ? url : arena_printf(arena, "http://%s", url);
-    if (url_parse(arena, slice_str(url), &parsed, &unsafe) != ERR_OK || parsed.host[0] == 0) {
+    if (url_parse(arena, slice_str(url), &parsed, &parse_why) != ERR_OK || parsed.host[0] == 0) {
         return errf(why, ERR_INVALID,
                     "invalid proxy address: expected http://[user:password@]host:port");
     }
@@ -187,7 +192,7 @@ FALLIBLE http_proxy_select(const struct env *env, struct arena *arena,
         *out = (struct http_proxy){0};
         return ERR_OK;
     }
-    /* A CGI program receives a request's Proxy header as HTTP_PROXY. */
+    /* Refuse HTTP_PROXY in a CGI program, where a request's Proxy header sets that variable. */
     if (is_http && env->variable("REQUEST_METHOD")[0] != 0) {
         return errf(why, ERR_INVALID, "refusing to use HTTP_PROXY value in CGI environment");
     }

@@ -1,4 +1,7 @@
-/* CONNECT tunnels (RFC 9110 section 9.3.6). The result of a dial is the socket to the proxy. */
+/* CONNECT tunnels (RFC 9110 section 9.3.6). The result of a dial is the socket to the proxy.
+ *
+ * A tunnel connects to the proxy, sends CONNECT, reads the response header, and on status 200 passes the socket to
+ * its caller. */
 #include "net/client/http_proxy.h"
 
 #include "base/text/gotext.h"
@@ -6,7 +9,8 @@
 /* A longer response header fails the dial. Proxies send a few hundred bytes. */
 #define RESPONSE_HEAD_MAX ((size_t)16 * 1024)
 
-/* This `struct net` lives for one call, and lets tls_connect() dial through the proxy. */
+/* A `struct net` whose connect() opens a tunnel, so that tls_connect() can dial through the proxy. It exists only
+ * during http_proxy_connect(). */
 struct tunnel_route {
     struct net net;
     struct net *inner;
@@ -63,6 +67,7 @@ static void tunnel_finish(struct tunnel *tunnel, const char *failure)
     fn(sock, &why, ctx);
 }
 
+/* Finishes the tunnel, with success if the status line is "HTTP/1.x 200 ...". */
 static void tunnel_check_response(struct tunnel *tunnel)
 {
     struct slice line;
@@ -99,6 +104,7 @@ static void tunnel_on_readable(struct sock *sock, void *ctx)
         }
         buf_append_byte(&tunnel->response, byte);
         const uint8_t *end = tunnel->response.data + tunnel->response.len;
+        /* An empty line ends the header. */
         if (byte == '\n' && tunnel->response.len > 2 &&
             (end[-2] == '\n' || (end[-2] == '\r' && end[-3] == '\n'))) {
             sock_want_write(sock, false);
@@ -151,7 +157,8 @@ static struct dial *tunnel_connect(struct net *net, const char *host, const char
     struct buf target = {0};
     bool is_ipv6 = strchr(host, ':') != NULL;
     char *address = mem_printf(is_ipv6 ? "[%s]:%s" : "%s:%s", host, port);
-    /* Endpoints can come from a member list, and must not be able to add header lines. */
+    /* Percent-encode spaces and control bytes: an endpoint can come from a member list, and must not add header
+     * lines. */
     for (const char *at = address; *at != 0; at++) {
         uint8_t byte = (uint8_t)*at;
         buf_printf(&target, byte > ' ' && byte <= '~' ? "%c" : "%%%02X", byte);

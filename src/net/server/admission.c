@@ -1,3 +1,12 @@
+/* The bounds are either configured with --max-memory-bytes, or derived from the cgroup's limit (`is_derived`).
+ * Derived bounds are more lenient, because they must not refuse a workload that fits.
+ *
+ * admission_hold() decides on a request that grows:
+ * 1. Its size can demote its class: a vital request above VITAL_BYTES_MAX is a write, and any large one is bulk.
+ * 2. It is refused if the bytes in flight would exceed the class's part of --max-request-bytes-in-flight.
+ * 3. It skips the memory check if it is very small, or if little is in flight, provided that it was vital before
+ *    step 1 or that the bounds are derived.
+ * 4. It is refused if the estimated memory usage has reached the bound of its class. */
 #include "net/server/admission.h"
 
 #include "base/mem.h"
@@ -9,17 +18,18 @@
 /* The memory of a request in flight, as a multiple of its size: one copy as a Raft entry, and one on its way to the
  * disk. */
 #define REQUEST_COST 2
-/* Returning free pages of the heap to the system takes at most a hundredth of the time. */
-#define TRIM_REST 100
+/* After a mem_trim(), the next one waits this many times as long as it took, so trimming takes at most 1 % of the
+ * time. */
+#define TRIM_PAUSE_FACTOR 100
 #define TRIM_INTERVAL_MIN_NS (200 * NS_PER_MS)
-/* Larger requests count as writes, so that many unfinished ones cannot exceed a limit. */
+/* Larger vital requests count as writes, so that many unfinished ones cannot exceed a limit. */
 #define VITAL_BYTES_MAX ((uint64_t)8 * 1024)
-/* A vital request of up to this size always passes: it is no larger than its stream's state, and the number of
+/* A vital request of up to this size skips the memory check: it is no larger than its stream's state, and the number of
  * streams is limited. */
-#define VITAL_ALWAYS_MAX ((uint64_t)1024)
+#define TINY_REQUEST_MAX ((uint64_t)1024)
 /* Under derived bounds, any request passes while all in flight have at most this much. So a client that sends one request at
  * a time is served, whatever takes the memory. */
-#define DERIVED_ALWAYS_BYTES ((uint64_t)2 << 20)
+#define DERIVED_IN_FLIGHT_MIN ((uint64_t)2 << 20)
 /* REQUEST_COST under derived bounds, which must not refuse what fits. Only the requests in the write path's bounded queues
  * have further copies: a burst of large puts takes about 1.5 times its size. */
 #define DERIVED_REQUEST_COST 1
@@ -40,22 +50,22 @@ struct admission {
     uint64_t held;      /* bytes of all requests in flight */
     uint64_t measured;  /* memory usage at the last measurement, in bytes */
     uint64_t allocated; /* mem_allocated() at the last measurement */
-    uint64_t granted;   /* since then, for output that other threads or libraries may allocate */
+    uint64_t granted;   /* bytes allowed by admission_may_take() since the last measurement */
     uint64_t cgroup;    /* the cgroup's limit in bytes, if the bounds are derived */
     uint64_t stored;    /* see admission_set_stored() */
     mono_ns cgroup_read_at;
-    mono_ns measured_at;
-    mono_ns trim_at;
-    mono_ns logged_at[LIMIT_COUNT];      /* 0: never */
-    uint64_t unlogged[LIMIT_COUNT];      /* requests refused since the last warning */
-    struct metric *refused[LIMIT_COUNT]; /* NULL without metrics */
+    mono_ns measured_at;                          /* 0: never */
+    mono_ns next_trim_at;                         /* the earliest time for the next mem_trim() */
+    mono_ns logged_at[LIMIT_COUNT];               /* 0: never */
+    uint64_t unlogged[LIMIT_COUNT];               /* requests refused since the last warning */
+    struct metric *refused_counters[LIMIT_COUNT]; /* NULL without metrics */
     struct metric *held_gauge;
     struct metric *memory_gauge;
 };
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static bool has_ceiling(const struct admission *admission)
+static bool has_memory_limit(const struct admission *admission)
 {
     return admission->bounds.has_limit;
 }
@@ -68,6 +78,7 @@ static void derive_bounds(struct admission *admission)
     admission->bounds.is_derived = true;
 }
 
+/* Measures the memory usage. Also rereads the cgroup's limit and trims the heap, when those are due. */
 static void measure(struct admission *admission, mono_ns now)
 {
     const struct admission_options *options = &admission->options;
@@ -77,11 +88,11 @@ static void measure(struct admission *admission, mono_ns now)
         derive_bounds(admission);
     }
     admission->measured = options->memory();
-    if (admission->measured >= admission->bounds.trim && now >= admission->trim_at) {
+    if (admission->measured >= admission->bounds.trim && now >= admission->next_trim_at) {
         uint64_t began = loop_turn_ns(options->loop);
         mem_trim();
-        uint64_t rest = (loop_turn_ns(options->loop) - began) * TRIM_REST;
-        admission->trim_at = now + MAX(rest, TRIM_INTERVAL_MIN_NS);
+        uint64_t pause_ns = (loop_turn_ns(options->loop) - began) * TRIM_PAUSE_FACTOR;
+        admission->next_trim_at = now + MAX(pause_ns, TRIM_INTERVAL_MIN_NS);
         admission->measured = options->memory();
     }
     admission->measured_at = now;
@@ -89,12 +100,15 @@ static void measure(struct admission *admission, mono_ns now)
     admission->granted = 0;
 }
 
+/* Returns the bytes that were allocated or granted since the last measurement. */
 static uint64_t unmeasured(const struct admission *admission)
 {
     return mem_allocated() - admission->allocated + admission->granted;
 }
 
-static uint64_t memory_now(struct admission *admission)
+/* Estimates the memory usage, including what the requests in flight may still allocate. Measures again if the last
+ * measurement is old, or much has been allocated since. */
+static uint64_t estimate_memory(struct admission *admission)
 {
     mono_ns now = loop_now(admission->options.loop);
     if (admission->measured_at == 0 || now - admission->measured_at >= MEASURE_NS ||
@@ -108,7 +122,7 @@ static uint64_t memory_now(struct admission *admission)
 /* ---- refusals -------------------------------------------------------------------------------- */
 
 /* How much of --max-request-bytes-in-flight the class may use up. */
-static uint64_t share(uint64_t limit, enum admission_class class)
+static uint64_t in_flight_limit(uint64_t limit, enum admission_class class)
 {
     switch (class) {
     case ADMISSION_VITAL:
@@ -124,7 +138,8 @@ static uint64_t share(uint64_t limit, enum admission_class class)
 }
 
 /* Counts a refusal, and logs a warning at most once per LOG_INTERVAL_NS. */
-static void refused(struct admission *admission, enum limit limit, uint64_t used, uint64_t max)
+static void record_refusal(struct admission *admission, enum limit limit, uint64_t used,
+                           uint64_t max)
 {
     static const char *const messages[LIMIT_COUNT] = {
         [LIMIT_REQUESTS] = "rejecting requests: the in-flight request size limit is reached",
@@ -132,8 +147,8 @@ static void refused(struct admission *admission, enum limit limit, uint64_t used
     };
     mono_ns now = loop_now(admission->options.loop);
     admission->unlogged[limit]++;
-    if (admission->refused[limit] != NULL) {
-        metric_add(admission->refused[limit], 1);
+    if (admission->refused_counters[limit] != NULL) {
+        metric_add(admission->refused_counters[limit], 1);
     }
     if (admission->logged_at[limit] != 0 && now - admission->logged_at[limit] < LOG_INTERVAL_NS) {
         return;
@@ -146,16 +161,17 @@ static void refused(struct admission *admission, enum limit limit, uint64_t used
 
 bool admission_is_short(struct admission *admission)
 {
-    return admission != NULL && has_ceiling(admission) &&
-           memory_now(admission) >= admission->bounds.read;
+    return admission != NULL && has_memory_limit(admission) &&
+           estimate_memory(admission) >= admission->bounds.read;
 }
 
+/* Records a refusal for lack of memory, and sets `why`. Always returns false. */
 static bool refuse_memory(struct admission *admission, uint64_t used, uint64_t bound,
                           struct errbuf *why)
 {
     bool is_derived = admission->bounds.is_derived;
     uint64_t max = is_derived ? admission->cgroup : admission->options.memory_max;
-    refused(admission, LIMIT_MEMORY, used, max);
+    record_refusal(admission, LIMIT_MEMORY, used, max);
     errf(why, ERR_TOO_LARGE,
          "etcdserver: memory is short: %" PRIu64
          " bytes are in use or reserved, and the limit for this type of request is %" PRIu64
@@ -164,21 +180,22 @@ static bool refuse_memory(struct admission *admission, uint64_t used, uint64_t b
     return false;
 }
 
-static bool stays_below(struct admission *admission, uint64_t bound, uint64_t bytes,
+/* Returns true if the usage plus `bytes` is below `bound`; otherwise records a refusal. */
+static bool check_below(struct admission *admission, uint64_t bound, uint64_t bytes,
                         struct errbuf *why)
 {
-    uint64_t used = memory_now(admission) + bytes;
+    uint64_t used = estimate_memory(admission) + bytes;
     return used < bound || refuse_memory(admission, used, bound, why);
 }
 
 bool admission_has_memory(struct admission *admission, enum admission_class class,
                           struct errbuf *why)
 {
-    if (admission == NULL || !has_ceiling(admission) || class == ADMISSION_VITAL) {
+    if (admission == NULL || !has_memory_limit(admission) || class == ADMISSION_VITAL) {
         return true;
     }
     const struct memory_bounds *bounds = &admission->bounds;
-    return stays_below(admission,
+    return check_below(admission,
                        class == ADMISSION_WRITE  ? bounds->write
                        : class == ADMISSION_READ ? bounds->read
                                                  : bounds->bulk,
@@ -201,10 +218,10 @@ void admission_set_stored(struct admission *admission, uint64_t stored)
 
 bool admission_may_take(struct admission *admission, uint64_t bytes, struct errbuf *why)
 {
-    if (admission == NULL || !has_ceiling(admission) || bytes <= ADMISSION_ALWAYS_MAX) {
+    if (admission == NULL || !has_memory_limit(admission) || bytes <= ADMISSION_ALWAYS_MAX) {
         return true;
     }
-    if (!stays_below(admission, admission->bounds.write, bytes, why)) {
+    if (!check_below(admission, admission->bounds.write, bytes, why)) {
         return false;
     }
     admission->granted += bytes;
@@ -213,19 +230,19 @@ bool admission_may_take(struct admission *admission, uint64_t bytes, struct errb
 
 bool admission_may_keep(struct admission *admission, uint64_t bytes, struct errbuf *why)
 {
-    return bytes <= ADMISSION_ALWAYS_MAX || admission == NULL || !has_ceiling(admission) ||
-           memory_now(admission) < admission->bounds.write + bytes ||
+    return bytes <= ADMISSION_ALWAYS_MAX || admission == NULL || !has_memory_limit(admission) ||
+           estimate_memory(admission) < admission->bounds.write + bytes ||
            admission_has_memory(admission, ADMISSION_WRITE, why);
 }
 
-/* `class` is the class that the request's size gives it, and `held` includes the request. */
+/* Steps 3 and 4 for a request that was vital. `class` is its class after step 1, and `held` includes the request. */
 static bool has_memory_for_vital(struct admission *admission, enum admission_class class,
                                  uint64_t bytes, uint64_t held, struct errbuf *why)
 {
-    if (bytes <= VITAL_ALWAYS_MAX || held <= admission->bounds.reserve) {
+    if (bytes <= TINY_REQUEST_MAX || held <= admission->bounds.reserve) {
         return true;
     }
-    return class == ADMISSION_VITAL ? stays_below(admission, admission->bounds.vital, 0, why)
+    return class == ADMISSION_VITAL ? check_below(admission, admission->bounds.vital, 0, why)
                                     : admission_has_memory(admission, class, why);
 }
 
@@ -241,18 +258,18 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
     class = bytes >= ADMISSION_REQUEST_BULK ? ADMISSION_BULK : class;
     uint64_t max = admission->options.requests_max;
     uint64_t held = admission->held - old + bytes;
-    if (bytes > old && held > share(max, class)) {
-        refused(admission, LIMIT_REQUESTS, admission->held, max);
+    if (bytes > old && held > in_flight_limit(max, class)) {
+        record_refusal(admission, LIMIT_REQUESTS, admission->held, max);
         errf(why, ERR_TOO_LARGE,
              "etcdserver: too many requests: %" PRIu64
              " bytes are in flight, and the limit for this type of request is %" PRIu64
              " (--max-request-bytes-in-flight=%" PRIu64 ")",
-             admission->held, share(max, class), max);
+             admission->held, in_flight_limit(max, class), max);
         return false;
     }
-    bool is_assured =
-        admission->bounds.is_derived && (bytes <= VITAL_ALWAYS_MAX || held <= DERIVED_ALWAYS_BYTES);
-    if (bytes > old && !is_assured &&
+    bool skips_memory_check = admission->bounds.is_derived &&
+                              (bytes <= TINY_REQUEST_MAX || held <= DERIVED_IN_FLIGHT_MIN);
+    if (bytes > old && !skips_memory_check &&
         !(is_vital ? has_memory_for_vital(admission, class, bytes, held, why)
                    : admission_has_memory(admission, class, why))) {
         return false;
@@ -282,7 +299,7 @@ struct memory_bounds admission_bounds(const struct admission *admission)
 bool admission_is_crowded(struct admission *admission)
 {
     return admission->held >= admission->options.requests_max / 2 ||
-           (has_ceiling(admission) && memory_now(admission) >= admission->bounds.stall);
+           (has_memory_limit(admission) && estimate_memory(admission) >= admission->bounds.stall);
 }
 
 struct loop *admission_loop(const struct admission *admission)
@@ -300,12 +317,12 @@ static void collect(void *ctx)
     metric_set(admission->memory_gauge, options->memory == NULL ? 0 : (double)options->memory());
 }
 
-static void series_add(struct admission *admission, struct metrics *metrics)
+static void register_metrics(struct admission *admission, struct metrics *metrics)
 {
     static const char *const limits[LIMIT_COUNT] = {[LIMIT_REQUESTS] = "limit=\"request_bytes\"",
                                                     [LIMIT_MEMORY] = "limit=\"memory\""};
     for (size_t i = 0; i < LIMIT_COUNT; i++) {
-        admission->refused[i] = metrics_counter(
+        admission->refused_counters[i] = metrics_counter(
             metrics, "etcdc_server_refused_total",
             "The total number of requests and watchers refused because a limit was reached.",
             limits[i]);
@@ -334,7 +351,7 @@ struct admission *admission_new(const struct admission_options *options)
                  log_u64("cgroup-limit-bytes", admission->cgroup));
     }
     if (options->metrics != NULL) {
-        series_add(admission, options->metrics);
+        register_metrics(admission, options->metrics);
     }
     return admission;
 }

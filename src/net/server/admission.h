@@ -15,8 +15,8 @@
  * still allocate. So callers do not report allocations. They only check for memory, at three points: when input
  * grows, between the steps of a read, and before output is queued.
  *
- * Ownership: the loop, the log and the metrics are borrowed. All functions but admission_new() take
- *            NULL for no limits.
+ * Ownership: the loop, the log and the metrics are borrowed. The functions accept a NULL admission, which means no
+ *            limits, except for admission_is_crowded() and admission_loop().
  * Threads:   loop thread only. */
 #ifndef NET_ADMISSION_H
 #define NET_ADMISSION_H
@@ -40,8 +40,8 @@ struct admission_options {
     const struct log *log;    /* may be NULL */
     struct metrics *metrics;  /* the registry for its metrics; may be NULL */
     uint64_t requests_max;    /* bytes; --max-request-bytes-in-flight */
-    uint64_t memory_max;      /* bytes; --max-memory-bytes; 0: no ceiling */
-    uint64_t (*memory)(void); /* returns the process's private memory; NULL: no ceiling */
+    uint64_t memory_max;      /* bytes; --max-memory-bytes; 0: no limit */
+    uint64_t (*memory)(void); /* returns the process's private memory; NULL: no limit */
     /* Returns the cgroup's limit, or 0. If this is set, the bounds derive from it and not from `memory_max`. */
     uint64_t (*cgroup_memory)(void);
 };
@@ -62,7 +62,7 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
 /* Releases the bytes of a finished request. */
 void admission_release(struct admission *admission, uint64_t bytes);
 
-/* A request's header fields have grown to `len` bytes. A stream keeps them for life, so large ones are BULK. */
+/* A request's header fields have grown to `len` bytes. A stream keeps them until it ends, so large ones are BULK. */
 bool admission_admits_head(struct admission *admission, uint64_t len, struct errbuf *why);
 
 /* Returns true if a write may add to the key index and the leases, which take `stored` bytes. */

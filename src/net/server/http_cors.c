@@ -1,6 +1,7 @@
 #include "net/server/http_cors.h"
 
-/* A listed HTTP origin always has a port, but a browser omits the default one. */
+/* Returns true if `origin` is in the list, as it is or with its default port: a listed HTTP origin always has a
+ * port, but a browser omits the default one. */
 static bool is_listed(struct http_cors cors, struct slice origin)
 {
     const char *default_port = slice_starts(origin, SLICE("https:")) ? ":443" : ":80";
@@ -25,8 +26,9 @@ static struct slice allowed_origin(struct http_cors cors, const struct http_requ
                : SLICE_EMPTY;
 }
 
-/* Many WebSocket libraries send an arbitrary Origin. Every browser names itself Mozilla in a handshake. A page can neither
- * change that, nor add Upgrade to another request. */
+/* Returns true for a WebSocket handshake that does not come from a browser. It is exempt, because many libraries
+ * send an arbitrary Origin. A web page cannot pose as one: every browser's User-Agent begins with "Mozilla/" in a
+ * handshake, and a page can neither change that nor add Upgrade to another request. */
 static bool is_websocket_library(const struct http_request *request)
 {
     struct slice value;

@@ -4,8 +4,10 @@
 #include "base/err.h"
 #include "base/mem.h"
 
+/* Hash seeds, which keep a name distinct from a host with the same text. */
 enum { SEED_NAME = 1, SEED_HOST };
 
+/* Strips the port and brackets from an address. The path of a Unix socket is returned whole. */
 static struct slice host_of(const char *address)
 {
     const char *colon = strrchr(address, ':');

@@ -1,5 +1,9 @@
 /* The handler's interface to an HTTP request: its accessors and the response. The protocol-specific work is done by
- * a struct http_wire. */
+ * a struct http_wire, of which there is one for HTTP/1 and one for HTTP/2.
+ *
+ * A response is either whole (http_reply()) or streamed (from http_reply_begin() to http_reply_end() or
+ * http_reply_abort()). Ending it frees the request. After the client has disconnected, writes are dropped, but the
+ * handler must still end the response. */
 #include "net/server/http_request_priv.h"
 
 #include "base/mem.h"
@@ -39,6 +43,7 @@ void http__request_free(struct http_request *request)
     http__stop_check(server);
 }
 
+/* Returns true for an Authorization header with Basic credentials. */
 bool http__is_password(struct slice name, struct slice value)
 {
     struct http_field field = {.name = name, .value = value};
@@ -57,6 +62,7 @@ bool http__request_has_secret(struct http_request *request)
     return options->has_secret != NULL && options->has_secret(request, options->ctx);
 }
 
+/* Marks that the client has disconnected, and notifies the handler once. */
 void http__request_gone(struct http_request *request)
 {
     request->is_gone = true;
@@ -128,6 +134,7 @@ void http_on_body(struct http_request *request, http_body_fn *on_body, void *ctx
     request->body_ctx = ctx;
 }
 
+/* Returns true for HTTP/1.0. */
 bool http_is_old(const struct http_request *request)
 {
     return request->is_old;
@@ -244,11 +251,12 @@ static bool has_body(unsigned status)
 
 #define NOTED_PATH_MAX 16
 
-/* The body and the rest of the path may contain a key, so only the first segment is kept. */
+/* Records an error response among the log's recent failures. The body and the rest of the path may contain a key,
+ * so only the first segment of the path is kept. */
 static void http_note_failure(struct http_request *request, unsigned status, struct slice body)
 {
     struct slice target = request->target;
-    size_t len = target.len > 0;
+    size_t len = target.len > 0; /* Skips the leading slash. */
     while (len < target.len && len < NOTED_PATH_MAX && strchr("/?:%", target.data[len]) == NULL) {
         len++;
     }
@@ -305,6 +313,7 @@ void http_reply_begin(struct http_request *request, unsigned status,
     request->event_ctx = ctx;
     if (http__can_write(request)) {
         head_write(request, fields, &response);
+        /* If the status allows no body, drop later writes as for HEAD. */
         request->is_head = request->is_head || !response.has_body;
     }
 }
@@ -327,6 +336,7 @@ bool http_reply_writable(struct http_request *request)
     return !http__can_write(request) || request->wire->is_writable(request);
 }
 
+/* Returns true if a response that is not writable may still queue more (net/server/send_reserve.h). */
 bool http_reply_take_reserve(struct http_request *request, uint64_t responses)
 {
     return http__can_write(request) &&
@@ -334,6 +344,7 @@ bool http_reply_take_reserve(struct http_request *request, uint64_t responses)
                              responses);
 }
 
+/* Returns true if output is queued and has made no progress for `ns`. */
 bool http_reply_is_stuck(const struct http_request *request, uint64_t ns)
 {
     return http__can_write(request) && request->wire->is_stuck(request, ns);

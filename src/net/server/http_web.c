@@ -1,8 +1,17 @@
-/* Plain HTTP requests, as opposed to gRPC calls, on HTTP/2 streams. Browsers and curl send them over TLS.
+/* Plain HTTP requests ("web" requests), as opposed to gRPC calls, on HTTP/2 streams. Browsers and curl send them
+ * over TLS.
  *
- * Each stream is still a grpc_call, so the same queues and limits apply: streams per connection, bytes of unfinished
- * bodies, concurrent requests, and queued response bytes. call->request exists from the end of the header block
- * until the response is complete. */
+ * Each stream is still a grpc_call, so the same queues and limits apply: streams per connection, bytes of
+ * unfinished bodies, concurrent requests, and queued response bytes. call->request exists from the end of the
+ * header block until the response is complete. Its body is handled in one of three ways:
+ *
+ *   buffered   has_handler is false   The body collects in request->held. The handler runs after its end.
+ *   streamed   has_handler is true    options->is_early() chose to run the handler right after the header. It gets the
+ *                                     body in pieces, and `held` has only what arrives while its input is paused.
+ *   refused    `refusal` is set       The body is discarded, and the error is sent after its end.
+ *
+ * Buffered bytes are counted twice: by grpc_call__hold() for the connection's limit, and by intake_hold() for the
+ * server's. call->owner is the call's reference count, of which the handler holds one. */
 #include "base/mem.h"
 #include "base/uninitialized.h"
 #include "net/server/grpc_call_priv.h"
@@ -12,6 +21,7 @@
 
 static const struct http_wire wire;
 
+/* Returns true if this connection serves plain HTTP requests over HTTP/2. */
 bool http__web_is_here(const struct http_conn *conn)
 {
     const struct http_options *options = &conn->server->options;
@@ -20,7 +30,7 @@ bool http__web_is_here(const struct http_conn *conn)
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-static struct slice lower(struct arena *arena, struct slice name)
+static struct slice to_lowercase(struct arena *arena, struct slice name)
 {
     uint8_t *out = arena_dup(arena, name.data, name.len);
     for (size_t i = 0; i < name.len; i++) {
@@ -30,7 +40,7 @@ static struct slice lower(struct arena *arena, struct slice name)
 }
 
 /* Replaces line breaks and NUL bytes with spaces, as over HTTP/1. */
-static struct slice one_line(struct arena *arena, struct slice value)
+static struct slice without_line_breaks(struct arena *arena, struct slice value)
 {
     uint8_t *out = arena_dup(arena, value.data, value.len);
     for (size_t i = 0; i < value.len; i++) {
@@ -50,8 +60,9 @@ static void wire_head(struct http_request *request, const struct http_response_h
     fields[count++] = (struct h2_field){
         .name = SLICE(":status"), .value = slice_str(arena_printf(arena, "%u", response->status))};
     for (size_t i = 0; i < response->field_count; i++) {
-        fields[count++] = (struct h2_field){.name = lower(arena, response->fields[i].name),
-                                            .value = one_line(arena, response->fields[i].value)};
+        fields[count++] =
+            (struct h2_field){.name = to_lowercase(arena, response->fields[i].name),
+                              .value = without_line_breaks(arena, response->fields[i].value)};
     }
     if (response->has_body && response->is_whole) {
         char *text = arena_printf(arena, "%llu", (unsigned long long)response->body_len);
@@ -80,6 +91,8 @@ static void wire_body(struct http_request *request, struct slice bytes)
     stream_touch(&call->conn->stream);
 }
 
+/* Ends the response, or resets the stream if it is incomplete. Frees the request, and drops the handler's
+ * reference. */
 static void wire_end(struct http_request *request, bool is_whole)
 {
     struct grpc_call *call = request->call;
@@ -138,6 +151,7 @@ static const struct http_wire wire = {
     .resume = wire_resume,
 };
 
+/* Applies grpc_call_admit_report(), the limit on unread responses for operators, over HTTP/2. HTTP/1 always passes. */
 bool http_admit_report(struct http_request *request, uint64_t len, struct errbuf *why)
 {
     return request->wire != &wire || grpc_call_admit_report(request->call, len, why);
@@ -146,7 +160,7 @@ bool http_admit_report(struct http_request *request, uint64_t len, struct errbuf
 /* ---- requests ---------------------------------------------------------------------------- */
 
 /* Transfers ownership of the request to the handler. */
-static struct http_request *hand_over(struct grpc_call *call)
+static struct http_request *give_to_handler(struct grpc_call *call)
 {
     ASSERT(!call->has_handler);
     call->has_handler = true;
@@ -159,13 +173,13 @@ void http__web_run(struct grpc_call *call)
     const struct http_options *options = &call->server->options;
     grpc_call__run_begin(call);
     usage_count_request(call->usage);
-    options->on_request(hand_over(call), options->ctx);
+    options->on_request(give_to_handler(call), options->ctx);
 }
 
 static void send_refusal(struct grpc_call *call)
 {
     struct http_field type = {SLICE("Content-Type"), SLICE("application/json")};
-    struct http_request *request = hand_over(call);
+    struct http_request *request = give_to_handler(call);
     if (request->refusal[0] == 0) {
         http_reply_error(request, 413, "Request Entity Too Large");
     } else {
@@ -198,8 +212,8 @@ static void refuse_busy(struct grpc_call *call, const char *why)
     buf_fini(&json);
 }
 
-/* Sets the request's header fields as HTTP/1 would have them. The gRPC parser has extracted Content-Type and
- * Grpc-Timeout, so they are added back. */
+/* Sets the request's header fields as HTTP/1 would have them. The gRPC parser has extracted Content-Type (into
+ * `bad_type`, since it is not gRPC's) and Grpc-Timeout, so they are added back. */
 static void fields_set(struct http_request *request, struct grpc_call *call)
 {
     struct http1_field *fields =
@@ -222,7 +236,7 @@ static void fields_set(struct http_request *request, struct grpc_call *call)
     request->field_count = count;
 }
 
-static uint64_t announced_len(const struct http_request *request)
+static uint64_t content_length(const struct http_request *request)
 {
     struct slice text;
     uint64_t len = 0;
@@ -230,6 +244,7 @@ static uint64_t announced_len(const struct http_request *request)
                                                                                                : 0;
 }
 
+/* Creates the request once its header block is complete. call->bad_method is the method unless that is POST. */
 void http__web_open(struct grpc_call *call)
 {
     const struct http_options *options = &call->server->options;
@@ -249,7 +264,7 @@ void http__web_open(struct grpc_call *call)
     uint64_t max = options->http_body_max;
     bool is_early = options->is_early != NULL && options->is_early(request, options->ctx);
     max = is_early && options->early_body_max > max ? options->early_body_max : max;
-    if (announced_len(request) > max) {
+    if (content_length(request) > max) {
         refuse_large(call);
     } else if (is_early) {
         request->is_open = true;
@@ -260,7 +275,7 @@ void http__web_open(struct grpc_call *call)
 /* ---- bodies ------------------------------------------------------------------------------ */
 
 /* Passes a piece of the body to the request's handler. */
-static void pass(struct grpc_call *call, struct slice bytes, bool is_last)
+static void deliver_body(struct grpc_call *call, struct slice bytes, bool is_last)
 {
     struct http_request *request = call->request;
     request->is_open = !is_last;
@@ -269,7 +284,8 @@ static void pass(struct grpc_call *call, struct slice bytes, bool is_last)
     }
 }
 
-static void gather(struct grpc_call *call, struct slice bytes)
+/* Appends to a buffered body, and refuses the request if that exceeds a limit. */
+static void buffer_body(struct grpc_call *call, struct slice bytes)
 {
     struct http_request *request = call->request;
     const struct http_options *options = &call->server->options;
@@ -288,9 +304,10 @@ static void gather(struct grpc_call *call, struct slice bytes)
         refuse_busy(call, why.text);
         return;
     }
-    intake_await(&call->intake, request->held.len);
+    intake_await(&call->intake, request->held.len); /* Watches for a stall. */
 }
 
+/* Refuses a request whose body has stalled while the server is under load (net/server/intake.h). */
 void http__web_stalled(struct grpc_call *call)
 {
     if (call->request != NULL && call->request->refusal == NULL && !call->is_half_closed) {
@@ -298,6 +315,8 @@ void http__web_stalled(struct grpc_call *call)
     }
 }
 
+/* Takes bytes of the body. Returns false if they are kept for a paused handler: they then occupy the flow-control
+ * window until resume_input(). */
 bool http__web_data(struct grpc_call *call, struct slice bytes)
 {
     struct http_request *request = call->request;
@@ -306,12 +325,12 @@ bool http__web_data(struct grpc_call *call, struct slice bytes)
     }
     if (!call->has_handler) {
         if (request->refusal == NULL) {
-            gather(call, bytes);
+            buffer_body(call, bytes);
         }
         return true;
     }
     if (!request->is_input_paused && request->held.len == 0) {
-        pass(call, bytes, false);
+        deliver_body(call, bytes, false);
         return true;
     }
     buf_append_slice(&request->held, bytes); /* at most the stream's window */
@@ -319,6 +338,7 @@ bool http__web_data(struct grpc_call *call, struct slice bytes)
     return false;
 }
 
+/* Handles the end of the request body. */
 void http__web_end(struct grpc_call *call)
 {
     struct http_request *request = call->request;
@@ -331,12 +351,13 @@ void http__web_end(struct grpc_call *call)
     } else if (!call->has_handler) {
         request->body = buf_slice(&request->held);
         grpc_call__hold(call, 0);
-        grpc_call__run_in_turn(call, SLICE_EMPTY);
+        grpc_call__run_in_turn(call, SLICE_EMPTY); /* Leads to http__web_run(), now or later. */
     } else if (!request->is_input_paused && request->held.len == 0) {
-        pass(call, SLICE_EMPTY, true);
+        deliver_body(call, SLICE_EMPTY, true);
     }
 }
 
+/* Delivers the input that arrived during a pause, and reopens the flow-control window for it. */
 static void resume_input(struct grpc_call *call)
 {
     struct http_request *request = call->request;
@@ -347,10 +368,11 @@ static void resume_input(struct grpc_call *call)
     if (unconsumed > 0) {
         h2_consume(call->conn->h2, call->id, unconsumed);
     }
-    pass(call, buf_slice(&held), call->is_half_closed);
+    deliver_body(call, buf_slice(&held), call->is_half_closed);
     buf_fini(&held);
 }
 
+/* Delivers input after a pause has ended, and notifies a handler that waits to write once the queue has drained. */
 void http__web_notify(struct grpc_call *call)
 {
     struct http_request *request = call->request;
@@ -368,11 +390,13 @@ void http__web_notify(struct grpc_call *call)
     outq_owner_unref(&call->owner);
 }
 
+/* Records that a part of the response has been sent. */
 void http__web_moved(struct grpc_call *call)
 {
     call->request->moved_at = loop_now(call->server->loop);
 }
 
+/* Handles a closed stream or connection: notifies the handler, or frees the request if it has none. */
 void http__web_gone(struct grpc_call *call)
 {
     struct http_request *request = call->request;

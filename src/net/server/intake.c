@@ -10,6 +10,7 @@ static void intake_start_timer(struct intake *intake)
     timer_start(loop, &intake->timer, loop_now(loop) + STALL_NS);
 }
 
+/* Reports the stall if half of a limit is in use; otherwise checks again later. */
 static void intake_on_timer(struct timer *timer)
 {
     struct intake *intake = CONTAINER_OF(timer, struct intake, timer);
@@ -39,6 +40,7 @@ bool intake_hold(struct intake *intake, enum admission_class class, uint64_t byt
 
 void intake_await(struct intake *intake, uint64_t len)
 {
+    /* The timer runs while a message is unfinished, and restarts whenever the message has grown by STALL_BYTES. */
     bool is_running = timer_running(&intake->timer);
     if (len == 0 && is_running) {
         timer_stop(admission_loop(intake->admission), &intake->timer);

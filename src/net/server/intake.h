@@ -23,12 +23,12 @@ struct intake {
 
 void intake_init(struct intake *intake, struct admission *admission,
                  void (*stalled)(struct intake *intake));
-/* Sets the bytes that are held. False: more are refused, and `why` has the error for the client. Fewer never are. */
+/* Sets the bytes that are held. Returns false, with the client's error in `why`, if an increase is refused. */
 bool intake_hold(struct intake *intake, enum admission_class class, uint64_t bytes,
                  struct errbuf *why);
 /* Reports how much of an unfinished message has arrived, or 0 once it is complete. */
 void intake_await(struct intake *intake, uint64_t len);
-/* Releases the bytes and awaits nothing. Call it before the intake is freed; it may also be used again. */
+/* Releases the bytes and stops the stall timer. Call it before the intake is freed; it may also be used again. */
 void intake_release(struct intake *intake);
 
 #endif

@@ -1,11 +1,13 @@
-/* A stream has an account from its first use of the reserve until its queue is short again. The account lists, in the
- * order of the queue, the parts that were queued meanwhile:
+/* A stream has an account from its first use of the reserve until its queue is below GRPC_SEND_HIGH again. The
+ * account lists, in the order of the queue, the parts that were queued meanwhile. A part is the growth of the queue
+ * between two updates: bytes that only this stream holds ("own"), optionally followed by bytes that other streams
+ * refer to as well.
  *
  *   queue:  | uncharged | own  shared | own  shared | own |
  *                         part          part          part
  *
- * Shared bytes are identified by their address and length, which are unique while a queue refers to them. The pool's
- * total is the cost of all parts, and the length of each distinct shared string. */
+ * Shared bytes are identified by their address and length, which are unique while a queue refers to them. The
+ * pool's total is the own bytes and overhead of all parts, plus the length of each distinct shared string. */
 #include "net/server/send_reserve.h"
 
 #include "base/digest.h"
@@ -14,11 +16,12 @@
 #include "net/server/admission.h"
 #include "net/server/grpc_server.h"
 
+/* A stream may always queue this much, however many responses that is, while the pool has room. */
 #define RESERVE_BYTES ((uint64_t)16 << 20)
 #define RESERVE_TOTAL_BYTES ((uint64_t)192 << 20)
 /* The approximate memory that a stream needs to refer to a part. Shorter strings count as the stream's own. */
 #define PART_OVERHEAD_BYTES 256
-/* A stream that has moved within this time may just be waiting for a round trip, and is not reset. */
+/* A stream that has sent bytes within this time may just be waiting for a round trip, and is not reset. */
 #define STALL_MIN_NS (250 * NS_PER_MS)
 
 struct shared_bytes {
@@ -39,10 +42,10 @@ struct reserve_account {
     struct reserve_pool *pool;
     struct send_reserve *reserve;
     struct list parts;
-    uint64_t parts_len; /* including the bytes of the first part that have left */
+    uint64_t parts_len; /* the length of `parts`, even if the first is partly sent */
     uint64_t queue_len; /* as of the last update */
     uint64_t responses; /* as of the last send_reserve_take() */
-    mono_ns moved_at;   /* The stream may have moved since. */
+    mono_ns moved_at;   /* The heap's key: a copy of queue->moved_at(), which may be outdated. */
     uint64_t serial;    /* It orders accounts with equal times. */
 };
 
@@ -50,11 +53,11 @@ struct reserve_pool {
     struct loop *loop;
     struct admission *admission;
     uint64_t responses_max;
-    uint64_t total;
+    uint64_t total;       /* bytes charged by all accounts */
     struct heap accounts; /* the longest-stalled first */
     uint64_t serial;
     struct linmap shared;
-    struct list evicted;
+    struct list evicted; /* streams whose queues the task `discard` will drop */
     struct task discard;
 };
 
@@ -129,7 +132,7 @@ static void part_add(struct reserve_account *account, uint64_t len, struct slice
     account->pool->total += PART_OVERHEAD_BYTES + part->own_len;
 }
 
-/* Frees the parts that are not among the last `kept_len` bytes. */
+/* Frees the parts that have been sent completely, given that `kept_len` bytes are still queued. */
 static void parts_trim(struct reserve_account *account, uint64_t kept_len)
 {
     for (struct reserve_part *part = first_part(account);
@@ -164,8 +167,8 @@ static void account_close(struct reserve_account *account)
     mem_free(account);
 }
 
-/* Returns true if the stream has moved, which changes its place in the pool. */
-static bool account_reorder(struct reserve_account *account)
+/* Refreshes moved_at, and the account's place in the heap. Returns true if the stream has sent bytes since. */
+static bool account_refresh(struct reserve_account *account)
 {
     mono_ns moved_at = account->reserve->queue->moved_at(account->reserve);
     if (moved_at == account->moved_at) {
@@ -196,23 +199,25 @@ static void discard_evicted(struct task *task)
     }
 }
 
-/* Evicts streams that have been stalled longer than the taker, until the pool has room. Returns false if it has none. */
-static bool make_room(struct reserve_pool *pool, const struct reserve_account *taker)
+/* Evicts streams that have been stalled longer than `requester`, until the pool has room. Returns false if it has
+ * none. */
+static bool make_room(struct reserve_pool *pool, const struct reserve_account *requester)
 {
     const struct memory_bounds bounds = admission_bounds(pool->admission);
     uint64_t total_max = memory_bounds_queue(&bounds, RESERVE_TOTAL_BYTES);
-    /* If the taker refers to nearly all the pool's bytes, the others share them, and evicting them would free little. */
-    bool may_evict = taker->parts_len < total_max / 8 * 7;
+    /* If the requester refers to nearly all the pool's bytes, the others share them, so evicting them frees little. */
+    bool may_evict = requester->parts_len < total_max / 8 * 7;
     while (pool->total >= total_max && may_evict) {
         struct reserve_account *oldest =
             CONTAINER_OF(heap_min(&pool->accounts), struct reserve_account, node);
-        if (account_reorder(oldest)) {
+        if (account_refresh(oldest)) {
             continue;
         }
-        if (oldest == taker || oldest->moved_at + STALL_MIN_NS > loop_now(pool->loop)) {
+        if (oldest == requester || oldest->moved_at + STALL_MIN_NS > loop_now(pool->loop)) {
             break;
         }
         struct send_reserve *reserve = oldest->reserve;
+        /* Reset the stream only if it really uses its reserve; otherwise just close its account. */
         if (oldest->parts_len > 0 && reserve->queue->len(reserve) >= GRPC_SEND_HIGH) {
             list_add_tail(&pool->evicted, &reserve->evicted_link);
             loop_task_add(pool->loop, LOOP_OUTPUT, &pool->discard);
@@ -281,6 +286,7 @@ bool send_reserve_take(struct send_reserve *reserve, struct reserve_pool *pool, 
     struct reserve_account *account = reserve->account;
     const struct reserve_part *first = first_part(account);
     account->responses = responses;
+    /* Refuse if the stream has reached both of its own limits: queued responses, and queued bytes. */
     if (first != NULL && responses - first->responses >= pool->responses_max &&
         account->queue_len >= RESERVE_BYTES) {
         return false;
@@ -288,12 +294,14 @@ bool send_reserve_take(struct send_reserve *reserve, struct reserve_pool *pool, 
     return make_room(pool, account);
 }
 
+/* Charges the growth of the queue as a new part and frees the sent parts, or closes the account if the queue is
+ * short. */
 void send_reserve__update(struct send_reserve *reserve, struct slice shared)
 {
     struct reserve_account *account = reserve->account;
     uint64_t len = reserve->queue->len(reserve);
     if (shared.len > 0 && shared.len < PART_OVERHEAD_BYTES) {
-        return; /* The next update charges it. */
+        return; /* Too short to share; the next update charges it as own bytes. */
     }
     if (len < GRPC_SEND_HIGH) {
         account_close(account);

@@ -1,5 +1,6 @@
-/* Connects OpenSSL to the buffers of a TLS socket. OpenSSL never uses a descriptor: it reads `feed`, and writes to
- * `batch` or `out`. */
+/* Connects OpenSSL to the buffers of a TLS socket, so that it never uses a descriptor. It reads ciphertext from
+ * `sock->feed`. It writes ciphertext to `sock->batch`, the stack buffer of a write in progress, or else to
+ * `sock->out`. */
 #include "net/tls/tls_sock_priv.h"
 
 #include <stdio.h>
@@ -23,6 +24,7 @@ static int bio_write(BIO *bio, const char *data, int len)
     struct tls_sock *sock = BIO_get_data(bio);
     BIO_clear_retry_flags(bio);
     struct batch *batch = sock->batch;
+    /* Once anything has gone to `out`, the rest must follow it there, to stay in order. */
     if (batch != NULL && sock->out.len == 0 && (size_t)len <= sizeof(batch->data) - batch->len) {
         memcpy(batch->data + batch->len, data, (size_t)len);
         batch->len += (size_t)len;
@@ -73,7 +75,7 @@ FALLIBLE tls__ssl_new(struct tls_sock *sock, SSL_CTX *context, uint64_t generati
         return ERR_OK;
     }
     SSL_set_connect_state(sock->ssl);
-    sock->peer.name = mem_strdup(name); /* the dial may end before a job does */
+    sock->peer.name = mem_strdup(name); /* copied: a handshake job may outlive the dial */
     if (!tls__is_address(name)) {
         char host[256]; /* OpenSSL's macro takes a non-const string, and copies it */
         snprintf(host, sizeof(host), "%s", name);

@@ -16,10 +16,10 @@
 
 struct search {
     X509_STORE_CTX *handshake;
-    bool is_server;        /* the peer is a client */
+    bool is_server;        /* our own role, so the peer is a client */
     STACK_OF(X509) * path; /* from the leaf upward; it owns no references */
-    unsigned candidates;
-    int error; /* of the most informative failure */
+    unsigned candidates;   /* issuers tried so far */
+    int error;             /* of the most informative failure */
     struct tls_validity *validity;
 };
 
@@ -55,16 +55,17 @@ static int allow_version_1_anchor(int is_ok, X509_STORE_CTX *ctx)
  * verification would fail. */
 static X509 *normalize(X509 *cert, bool is_anchor)
 {
-    bool renames =
+    bool changes_subject =
         !is_anchor && X509_NAME_cmp(X509_get_subject_name(cert), X509_get_issuer_name(cert)) == 0;
     bool drops_usage = tls__key_usage(cert) == KEY_USAGE_EMPTY;
-    if (!renames && !drops_usage) {
+    if (!changes_subject && !drops_usage) {
         return X509_up_ref(cert) == 1 ? cert : NULL;
     }
     X509 *copy = X509_dup(cert);
-    if (copy == NULL || (renames && X509_NAME_add_entry_by_NID(
-                                        X509_get_subject_name(copy), NID_description, MBSTRING_ASC,
-                                        (const unsigned char *)"issued", -1, -1, 0) != 1)) {
+    if (copy == NULL ||
+        (changes_subject &&
+         X509_NAME_add_entry_by_NID(X509_get_subject_name(copy), NID_description, MBSTRING_ASC,
+                                    (const unsigned char *)"issued", -1, -1, 0) != 1)) {
         X509_free(copy);
         return NULL;
     }
@@ -77,6 +78,8 @@ static X509 *normalize(X509 *cert, bool is_anchor)
     return copy;
 }
 
+/* Runs X509_verify_cert() on exactly this path, with `anchor` as the only trusted certificate. Returns an X509_V_*
+ * code. */
 static int verify_with_openssl(X509_STORE_CTX *ctx, X509_STORE *store, STACK_OF(X509) * path,
                                STACK_OF(X509) * anchor)
 {
@@ -100,7 +103,8 @@ static int verify_with_openssl(X509_STORE_CTX *ctx, X509_STORE *store, STACK_OF(
     return error == X509_V_OK ? X509_V_ERR_UNSPECIFIED : error;
 }
 
-/* The last certificate of `path` is trusted. */
+/* Verifies a path whose last certificate is trusted, by OpenSSL's rules and then Go's. `is_client` is the role of
+ * the leaf's owner. Returns an X509_V_* code. */
 static int verify_path(const STACK_OF(X509) * path, bool is_client)
 {
     int count = sk_X509_num(path);
@@ -123,13 +127,14 @@ static int verify_path(const STACK_OF(X509) * path, bool is_client)
     return error;
 }
 
-static bool accepts_path(struct search *search)
+/* Verifies the current path, and records its validity period or its error in the search. */
+static bool try_complete_path(struct search *search)
 {
     int error = verify_path(search->path, search->is_server);
     if (error == X509_V_OK) {
         *search->validity = tls__validity_of(search->path);
     }
-    /* A wrong signature only means that the candidate was another CA of the same name. */
+    /* Do not record a wrong signature: it only means that the candidate was another CA of the same name. */
     if (error != X509_V_ERR_CERT_SIGNATURE_FAILURE) {
         search->error = error;
     }
@@ -146,22 +151,25 @@ static struct slice encoding_of(const X509_NAME *name)
 }
 
 /* Go compares names byte for byte. */
-static bool is_named(const X509 *cert, const X509_NAME *name)
+static bool has_subject(const X509 *cert, const X509_NAME *name)
 {
     return slice_eq(encoding_of(X509_get_subject_name(cert)), encoding_of(name));
 }
 
+/* Returns true if the subjects and the subject alternative names are equal. */
 static bool has_same_names(const X509 *a, const X509 *b)
 {
     X509_EXTENSION *left = X509_get_ext(a, X509_get_ext_by_NID(a, NID_subject_alt_name, -1));
     X509_EXTENSION *right = X509_get_ext(b, X509_get_ext_by_NID(b, NID_subject_alt_name, -1));
-    if (!is_named(a, X509_get_subject_name(b)) || (left == NULL) != (right == NULL)) {
+    if (!has_subject(a, X509_get_subject_name(b)) || (left == NULL) != (right == NULL)) {
         return false;
     }
     return left == NULL ||
            ASN1_STRING_cmp(X509_EXTENSION_get_data(left), X509_EXTENSION_get_data(right)) == 0;
 }
 
+/* Returns true if the path already has a certificate with the same names and key, so that adding this one would
+ * loop. */
 static bool is_in_path(const struct search *search, const X509 *cert)
 {
     for (int i = 0; i < sk_X509_num(search->path); i++) {
@@ -174,27 +182,30 @@ static bool is_in_path(const struct search *search, const X509 *cert)
     return false;
 }
 
-static bool extend(struct search *search);
+static bool extend_path(struct search *search);
 
+/* Tries each of `issuers` that has the right name as the next certificate. A trusted one completes the path, which
+ * is then verified; an untrusted one is extended further. */
 static bool try_issuers(struct search *search, const STACK_OF(X509) * issuers, bool are_trusted)
 {
     const X509 *cert = sk_X509_value(search->path, sk_X509_num(search->path) - 1);
     bool is_accepted = false;
     for (int i = 0; i < sk_X509_num(issuers) && !is_accepted; i++) {
         X509 *issuer = sk_X509_value(issuers, i);
-        if (!is_named(issuer, X509_get_issuer_name(cert)) ||
+        if (!has_subject(issuer, X509_get_issuer_name(cert)) ||
             ++search->candidates > CANDIDATES_MAX || is_in_path(search, issuer) ||
             sk_X509_push(search->path, issuer) <= 0) {
             continue;
         }
-        is_accepted = are_trusted ? accepts_path(search) : extend(search);
+        is_accepted = are_trusted ? try_complete_path(search) : extend_path(search);
         sk_X509_pop(search->path);
     }
     return is_accepted;
 }
 
-/* CANDIDATES_MAX bounds the depth of the recursion. */
-static bool extend(struct search *search)
+/* Searches depth-first for the rest of the path: among the trusted CAs, then among the certificates that the peer
+ * sent. CANDIDATES_MAX bounds the depth of the recursion. */
+static bool extend_path(struct search *search)
 {
     const X509 *cert = sk_X509_value(search->path, sk_X509_num(search->path) - 1);
     STACK_OF(X509) *trusted =
@@ -232,9 +243,9 @@ bool tls__find_chain(X509_STORE_CTX *handshake, bool is_server, struct tls_valid
         syntax = tls__check_syntax(sk_X509_value(sent, i));
     }
     search.error = syntax == X509_V_OK ? search.error : syntax;
-    bool is_accepted = syntax == X509_V_OK && search.path != NULL &&
-                       sk_X509_push(search.path, leaf) > 0 &&
-                       (is_trusted(handshake, leaf) ? accepts_path(&search) : extend(&search));
+    bool is_accepted =
+        syntax == X509_V_OK && search.path != NULL && sk_X509_push(search.path, leaf) > 0 &&
+        (is_trusted(handshake, leaf) ? try_complete_path(&search) : extend_path(&search));
     ERR_pop_to_mark();
     sk_X509_free(search.path);
     X509_STORE_CTX_set_error(handshake, is_accepted ? X509_V_OK : search.error);

@@ -1,26 +1,32 @@
 /* Builds an SSL_CTX from the certificate files, and verifies peers' certificates by upstream etcd's rules.
  *
- * Source: etcd's client/pkg/transport: TLSInfo.baseConfig, ServerConfig, tlsListener.acceptLoop
- * (names and addresses of certificates). */
+ * tls__load() builds the context, at the start and after each change of the files (tls_reload.c); `tls->context` is
+ * NULL during the first load only. In a handshake, OpenSSL calls verify_peer(), which checks in order: the chain, a
+ * server's host name, the allowed names, a client's address, and revocation.
+ *
+ * Source: etcd's client/pkg/transport: TLSInfo.baseConfig, ServerConfig, tlsListener.acceptLoop (names and
+ * addresses of certificates). */
 #include "base/mem.h"
 #include "net/tls/tls_priv.h"
 
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
-static bool has(const char *text)
+static bool has_text(const char *text)
 {
     return text != NULL && text[0] != 0;
 }
 
 /* ---- parsing the files ----------------------------------------------------------------------- */
 
-/* Files are parsed on the loop thread at first, and on the pool when they are reloaded. */
+/* Returns false without a log, and during a reload in libetcdclient: that library logs only on the loop thread, and
+ * reloads are parsed on the pool. */
 static bool may_log(const struct tls *tls)
 {
     return tls->options.log != NULL && (!tls->options.is_embedded || tls->context == NULL);
 }
 
+/* Warns if the certificate may fail here although it works with upstream etcd. `is_own` marks our leaf certificate. */
 static void warn_of_caveat(const struct tls *tls, X509 *cert, const char *path, bool is_own)
 {
     const char *caveat = tls__find_caveat(cert, is_own);
@@ -55,10 +61,11 @@ static X509 *next_certificate(const struct tls *tls, enum tls_file file, struct 
 }
 
 /* Returns ERR_INVALID if the certificate has a common name. */
-static FALLIBLE check_nameless(X509 *cert, const char *path, struct errbuf *why)
+static FALLIBLE check_no_common_name(X509 *cert, const char *path, struct errbuf *why)
 {
     struct buf name = {0};
     enum err err = ERR_OK;
+    /* tls__common_name() fails both without a name and for a malformed one, and only the latter is an error. */
     if (!tls__common_name(cert, &name) || name.len > 0) {
         bool has_any =
             X509_NAME_get_index_by_NID(X509_get_subject_name(cert), NID_commonName, -1) >= 0;
@@ -83,7 +90,8 @@ static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct 
     } else if (key == NULL) {
         err = errf(why, ERR_INVALID, "%s: tls: failed to find any PEM data in key input",
                    options->key_file);
-    } else if (options->is_nameless && check_nameless(cert, options->cert_file, why) != ERR_OK) {
+    } else if (options->is_nameless &&
+               check_no_common_name(cert, options->cert_file, why) != ERR_OK) {
         err = ERR_INVALID;
     } else if (X509_check_private_key(cert, key) != 1) {
         /* OpenSSL would accept a key of another type than the certificate's, as the key of a second certificate. */
@@ -110,15 +118,20 @@ static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct 
 static void warn_of_ca_file(const struct tls *tls, const char *message)
 {
     const struct tls_options *options = &tls->options;
-    if (may_log(tls) && (options->is_server || has(options->ca_flag))) {
-        LOG_WARN(options->log, message,
-                 log_str("setting", has(options->ca_flag) ? options->ca_flag : "--trusted-ca-file"),
-                 log_str("path", options->ca_file));
+    if (may_log(tls) && (options->is_server || has_text(options->ca_flag))) {
+        LOG_WARN(
+            options->log, message,
+            log_str("setting", has_text(options->ca_flag) ? options->ca_flag : "--trusted-ca-file"),
+            log_str("path", options->ca_file));
     }
 }
 
-/* Compatibility: upstream refuses PEM blocks other than certificates, but starts with a file that has no block. A
- * running server keeps its current CAs, because the file may be half written. */
+/* Decides whether a CA file without a certificate is an error or only a warning:
+ *
+ *   on a reload    an error if the file has changed, because it may be half written; the current CAs stay in use
+ *   at the start   an error with needs_ca (unless trusts_any), or for a server whose file has other PEM blocks
+ *
+ * Compatibility: upstream refuses PEM blocks other than certificates, but starts with a file that has no block. */
 static FALLIBLE check_ca_without_certificate(const struct tls *tls, struct errbuf *why)
 {
     const struct tls_options *options = &tls->options;
@@ -138,7 +151,7 @@ static FALLIBLE check_ca_without_certificate(const struct tls *tls, struct errbu
     return ERR_OK;
 }
 
-static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
+static FALLIBLE use_ca_file(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
 {
     size_t count = 0;
     bool has_issuer = false;
@@ -153,6 +166,7 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
         if (X509_check_purpose(cert, -1, 0) != 1) {
             ERR_clear_error();
         }
+        /* A CA or a self-issued certificate can verify others. */
         has_issuer = has_issuer || X509_check_ca(cert) != 0 ||
                      (X509_get_extension_flags(cert) & EXFLAG_SI) != 0;
         X509_STORE_add_cert(store, cert);
@@ -184,10 +198,10 @@ static bool has_common_name(X509 *cert, const struct tls_names *allowed)
     return has;
 }
 
-static bool is_for_any(X509 *cert, const struct tls_names *hosts)
+static bool matches_any_host(X509 *cert, const struct tls_names *hosts)
 {
     for (size_t i = 0; i < hosts->count; i++) {
-        if (tls__is_for(cert, hosts->items[i])) {
+        if (tls__matches_host(cert, hosts->items[i])) {
             return true;
         }
     }
@@ -205,16 +219,17 @@ void tls__host_of(const char *address, char *out, size_t cap)
     out[len] = 0;
 }
 
-/* Checks that the certificate matches the peer's address. One without IP or DNS names matches any. If only its DNS
- * names can match, the result is true, and the later check of peer->unverified_names decides. */
-static bool fits_origin(X509 *cert, struct tls_peer *peer)
+/* Checks that the certificate matches the peer's address. A certificate without IP or DNS names matches any. If
+ * only its DNS names can match, they are stored in peer->unverified_names and the result is true: tls_sock.c
+ * resolves them after the handshake. */
+static bool check_origin(X509 *cert, struct tls_peer *peer)
 {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     char host[160];
     size_t name_count = 0;
     tls__host_of(peer->address, host, sizeof(host));
     /* IP addresses come first, so that a cluster that is configured with them does not depend on DNS. */
-    bool fits = tls__is_address(host) && tls__is_for(cert, host);
+    bool fits = tls__is_address(host) && tls__matches_host(cert, host);
     for (int i = 0; i < sk_GENERAL_NAME_num(names) && !fits; i++) {
         const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
         if (name->type == GEN_IPADD) {
@@ -242,10 +257,10 @@ static FALLIBLE check_peer(X509_STORE_CTX *store, struct tls_peer *peer)
     if (options->allowed_cns.count > 0 && !has_common_name(cert, &options->allowed_cns)) {
         return errf(&peer->why, ERR_PERM, "client certificate authentication failed");
     }
-    if (options->allowed_hosts.count > 0 && !is_for_any(cert, &options->allowed_hosts)) {
+    if (options->allowed_hosts.count > 0 && !matches_any_host(cert, &options->allowed_hosts)) {
         return errf(&peer->why, ERR_PERM, "client certificate authentication failed");
     }
-    if (options->checks_origin && !fits_origin(cert, peer)) {
+    if (options->checks_origin && !check_origin(cert, peer)) {
         return errf(&peer->why, ERR_PERM, TLS_WRONG_ORIGIN, peer->address);
     }
     for (int i = 0; i < sk_X509_num(chain); i++) {
@@ -262,7 +277,8 @@ static FALLIBLE check_peer(X509_STORE_CTX *store, struct tls_peer *peer)
     return ERR_OK;
 }
 
-static int verify(X509_STORE_CTX *store, void *)
+/* OpenSSL's callback, which replaces its own verification. Returns 1 to accept the peer. */
+static int verify_peer(X509_STORE_CTX *store, void *)
 {
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct tls_peer *peer = SSL_get_app_data(ssl);
@@ -273,7 +289,7 @@ static int verify(X509_STORE_CTX *store, void *)
     if (!tls__verify_chain(store, peer)) {
         return 0;
     }
-    if (peer->name != NULL && !tls__is_for(X509_STORE_CTX_get0_cert(store), peer->name)) {
+    if (peer->name != NULL && !tls__matches_host(X509_STORE_CTX_get0_cert(store), peer->name)) {
         X509_STORE_CTX_set_error(store, X509_V_ERR_HOSTNAME_MISMATCH);
         return 0;
     }
@@ -359,7 +375,9 @@ void tls__reason(SSL *ssl, const struct tls_peer *peer, struct errbuf *out)
 
 static int version_of(const char *name, int otherwise)
 {
-    return !has(name) ? otherwise : strcmp(name, "TLS1.3") == 0 ? TLS1_3_VERSION : TLS1_2_VERSION;
+    return !has_text(name)               ? otherwise
+           : strcmp(name, "TLS1.3") == 0 ? TLS1_3_VERSION
+                                         : TLS1_2_VERSION;
 }
 
 static bool is_weak(const SSL_CIPHER *cipher)
@@ -413,8 +431,8 @@ static FALLIBLE use_ciphers(SSL_CTX *context, const struct tls_names *names, str
                : errf(why, ERR_INVALID, "tls: none of the configured cipher suites is supported");
 }
 
-/* ALPN, as in a Go server that offers only h2: h2 is chosen whenever the client offers it, and a client that offers
- * only http/1.1 is treated as if it had not used ALPN. */
+/* Selects the ALPN protocol, as in a Go server that offers only h2: h2 is chosen whenever the client offers it, and
+ * a client that offers only http/1.1 is treated as if it had not used ALPN. */
 static int choose_protocol(SSL *, const unsigned char **out, unsigned char *out_len,
                            const unsigned char *in, unsigned in_len, void *)
 {
@@ -432,9 +450,9 @@ static int choose_protocol(SSL *, const unsigned char **out, unsigned char *out_
                : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
-/* Go's key exchange groups, followed by OpenSSL's other ones. As in Go, a hybrid group wins even at the cost of a round
- * trip, and a client sends key shares (*) for two groups. OpenSSL has the hybrid groups and this syntax since 3.5. The
- * version is that of the loaded library, which may be newer than the headers. */
+/* Go's key exchange groups, followed by OpenSSL's other ones. As in Go, a post-quantum hybrid wins even at the cost
+ * of a round trip, and a client sends key shares (*) for two groups. OpenSSL has the hybrid groups and this syntax
+ * since 3.5. The version is that of the loaded library, which may be newer than the headers. */
 static bool set_groups(SSL_CTX *context)
 {
     char groups[] = "?*X25519MLKEM768:?SecP256r1MLKEM768:?SecP384r1MLKEM1024/"
@@ -443,7 +461,8 @@ static bool set_groups(SSL_CTX *context)
     return OpenSSL_version_num() < 0x30500000 || SSL_CTX_set1_groups_list(context, groups) == 1;
 }
 
-static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
+/* Applies the options and tls->files to a new context. */
+static FALLIBLE configure_context(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
 {
     const struct tls_options *options = &tls->options;
     bool verifies = options->is_server ? options->wants_cert : true;
@@ -471,22 +490,24 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
     } else if (options->is_server) {
         drop_weak_ciphers(context);
     }
-    if (has(options->cert_file)) {
+    if (has_text(options->cert_file)) {
         TRY(use_certificate(context, tls, why));
     }
-    if (has(options->ca_file)) {
-        TRY(use_authorities(context, tls, why));
+    if (has_text(options->ca_file)) {
+        TRY(use_ca_file(context, tls, why));
     } else if (verifies && !options->trusts_any) {
         tls__add_system_cas(tls->env->disk, SSL_CTX_get_cert_store(context));
     }
-    if (has(options->crl_file)) {
+    if (has_text(options->crl_file)) {
         TRY(tls__add_crls(SSL_CTX_get_cert_store(context), buf_slice(&tls->files[TLS_FILE_CRL]),
                           options->crl_file, why));
     }
-    int absence = options->is_cert_optional ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
-    SSL_CTX_set_verify(context, verifies ? SSL_VERIFY_PEER | absence : SSL_VERIFY_NONE, NULL);
-    SSL_CTX_set_cert_verify_callback(context, verify, NULL);
-    if (options->is_server && !options->checks_origin) { /* a resumed session skips that check */
+    int cert_required_flag = options->is_cert_optional ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
+    SSL_CTX_set_verify(context, verifies ? SSL_VERIFY_PEER | cert_required_flag : SSL_VERIFY_NONE,
+                       NULL);
+    SSL_CTX_set_cert_verify_callback(context, verify_peer, NULL);
+    /* Allow session resumption, unless the peer's address is checked: a resumed session would skip that check. */
+    if (options->is_server && !options->checks_origin) {
         tls__keep_sessions(context);
     }
     if (options->is_server) {
@@ -497,7 +518,7 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
     return ERR_OK;
 }
 
-static void swap(struct buf *a, struct buf *b)
+static void swap_files(struct buf *a, struct buf *b)
 {
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
         struct buf kept = a[i];
@@ -510,18 +531,19 @@ FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct err
 {
     SSL_CTX *context =
         SSL_CTX_new(tls->options.is_server ? TLS_server_method() : TLS_client_method());
-    swap(files, tls->files); /* fill() reads them there */
+    /* configure_context() reads tls->files; `files` gets the old contents. */
+    swap_files(files, tls->files);
     ERR_clear_error();
     tls->is_ca_changed =
         !slice_eq(buf_slice(&files[TLS_FILE_CA]), buf_slice(&tls->files[TLS_FILE_CA]));
     enum err err = context != NULL
-                       ? fill(context, tls, why)
+                       ? configure_context(context, tls, why)
                        : errf(why, ERR_UNSUPPORTED,
                               "tls: OpenSSL cannot be initialized; check its configuration "
                               "(openssl.cnf, OPENSSL_CONF)");
     tls->next = err == ERR_OK ? context : NULL;
     if (err != ERR_OK) {
-        swap(files, tls->files); /* so that the next reload tries the new files again */
+        swap_files(files, tls->files); /* so that the next reload tries the new files again */
         SSL_CTX_free(context);
     }
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
@@ -532,7 +554,7 @@ FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct err
 
 /* ---- the settings ---------------------------------------------------------------------------- */
 
-static const char *copy(struct arena *arena, const char *text)
+static const char *copy_text(struct arena *arena, const char *text)
 {
     return text == NULL ? "" : arena_strndup(arena, text, strlen(text));
 }
@@ -541,7 +563,7 @@ static struct tls_names copy_names(struct arena *arena, const struct tls_names *
 {
     const char **items = arena_alloc(arena, (names->count + 1) * sizeof(*items));
     for (size_t i = 0; i < names->count; i++) {
-        items[i] = copy(arena, names->items[i]);
+        items[i] = copy_text(arena, names->items[i]);
     }
     return (struct tls_names){.items = items, .count = names->count};
 }
@@ -550,16 +572,16 @@ void tls__copy_options(struct tls *tls, const struct tls_options *options)
 {
     struct arena *arena = &tls->arena;
     tls->options = *options;
-    tls->options.cert_file = copy(arena, options->cert_file);
-    tls->options.key_file = copy(arena, options->key_file);
-    tls->options.ca_file = copy(arena, options->ca_file);
-    tls->options.crl_file = copy(arena, options->crl_file);
-    tls->options.cert_pem = copy(arena, options->cert_pem);
-    tls->options.key_pem = copy(arena, options->key_pem);
-    tls->options.ca_pem = copy(arena, options->ca_pem);
-    tls->options.server_name = copy(arena, options->server_name);
-    tls->options.min_version = copy(arena, options->min_version);
-    tls->options.max_version = copy(arena, options->max_version);
+    tls->options.cert_file = copy_text(arena, options->cert_file);
+    tls->options.key_file = copy_text(arena, options->key_file);
+    tls->options.ca_file = copy_text(arena, options->ca_file);
+    tls->options.crl_file = copy_text(arena, options->crl_file);
+    tls->options.cert_pem = copy_text(arena, options->cert_pem);
+    tls->options.key_pem = copy_text(arena, options->key_pem);
+    tls->options.ca_pem = copy_text(arena, options->ca_pem);
+    tls->options.server_name = copy_text(arena, options->server_name);
+    tls->options.min_version = copy_text(arena, options->min_version);
+    tls->options.max_version = copy_text(arena, options->max_version);
     tls->options.allowed_cns = copy_names(arena, &options->allowed_cns);
     tls->options.allowed_hosts = copy_names(arena, &options->allowed_hosts);
     tls->options.ciphers = copy_names(arena, &options->ciphers);
@@ -633,8 +655,8 @@ FALLIBLE tls_new(struct env *env, struct loop *loop, const struct tls_options *o
     return ERR_OK;
 }
 
-/* A handshake on another thread may hold the last reference until after the loop is freed, so no timer may wait
- * for that. */
+/* Cancels a read of the files now instead of in tls__unref(): a handshake on another thread may hold the last
+ * reference until after the loop is freed, and the read's timer must be stopped before that. */
 void tls_destroy(struct tls **tls)
 {
     if (*tls != NULL) {

@@ -24,6 +24,7 @@ static struct slice skip_past(struct slice text, struct slice mark)
     return slice_skip(text, at == NULL ? text.len : (size_t)(at - text.data) + mark.len);
 }
 
+/* Consumes the PEM block at the start of *rest. Returns NULL if it is malformed. */
 static X509_CRL *parse_pem(struct slice *rest)
 {
     static char no_passphrase[] = ""; /* else OpenSSL prompts on the terminal */
@@ -34,20 +35,20 @@ static X509_CRL *parse_pem(struct slice *rest)
         return NULL; /* a truncated block, followed by another */
     }
     BIO *reader = BIO_new_mem_buf(block.data, (int)block.len);
-    X509_CRL *list = PEM_read_bio_X509_CRL(reader, NULL, NULL, no_passphrase);
+    X509_CRL *crl = PEM_read_bio_X509_CRL(reader, NULL, NULL, no_passphrase);
     BIO_free(reader);
-    return list;
+    return crl;
 }
 
 /* Leaves *rest as it is on failure. */
 static X509_CRL *parse_der(struct slice *rest)
 {
     const uint8_t *at = rest->data;
-    X509_CRL *list = d2i_X509_CRL(NULL, &at, (long)rest->len);
-    if (list != NULL) {
+    X509_CRL *crl = d2i_X509_CRL(NULL, &at, (long)rest->len);
+    if (crl != NULL) {
         *rest = slice_skip(*rest, (size_t)(at - rest->data));
     }
-    return list;
+    return crl;
 }
 
 /* Consumes one CRL, one blank or one line of other text; *out is NULL for the last two. Returns
@@ -63,7 +64,8 @@ static bool parse_next(struct slice *rest, X509_CRL **out)
         return false; /* a list whose first line was not recognized */
     }
     if (rest->data[0] == DER_SEQUENCE) {
-        /* The tag is also the digit 0, but in UTF-8 text no long-form length can follow it. */
+        /* The DER tag is also the digit "0", which may begin a line of text. A long-form length (10xxxxxx) cannot
+         * follow it in UTF-8, so that byte proves DER, and a parse failure is then an error. */
         bool is_binary = rest->len > 1 && (rest->data[1] & 0xc0) == 0x80;
         *out = parse_der(rest);
         if (*out != NULL || is_binary) {
@@ -85,17 +87,17 @@ FALLIBLE tls__add_crls(X509_STORE *store, struct slice text, const char *path, s
 {
     size_t count = 0;
     while (text.len > 0) {
-        X509_CRL *list = NULL;
-        if (!parse_next(&text, &list)) {
+        X509_CRL *crl = NULL;
+        if (!parse_next(&text, &crl)) {
             return errf(why, ERR_INVALID, "%s: x509: malformed crl (number %zu in the file)", path,
                         count + 1);
         }
-        if (list == NULL) {
+        if (crl == NULL) {
             continue;
         }
         count++;
-        bool is_added = X509_STORE_add_crl(store, list) == 1;
-        X509_CRL_free(list);
+        bool is_added = X509_STORE_add_crl(store, crl) == 1;
+        X509_CRL_free(crl);
         if (!is_added) {
             return errf(why, ERR_INVALID, "%s: cannot load CRL number %zu", path, count);
         }
@@ -112,16 +114,16 @@ bool tls__is_revoked(X509_STORE *store, X509 *cert)
     bool has_issuer = false;
     bool has_serial = false;
     for (int i = 0; i < sk_X509_OBJECT_num(objects); i++) {
-        X509_CRL *list = X509_OBJECT_get0_X509_CRL(sk_X509_OBJECT_value(objects, i));
+        X509_CRL *crl = X509_OBJECT_get0_X509_CRL(sk_X509_OBJECT_value(objects, i));
         X509_REVOKED *found = NULL;
-        if (list == NULL) {
+        if (crl == NULL) {
             continue;
         }
-        if (X509_CRL_get0_by_cert(list, &found, cert) == 1) {
+        if (X509_CRL_get0_by_cert(crl, &found, cert) == 1) {
             return true;
         }
-        has_issuer |= X509_NAME_cmp(X509_CRL_get_issuer(list), X509_get_issuer_name(cert)) == 0;
-        has_serial |= X509_CRL_get0_by_serial(list, &found, X509_get_serialNumber(cert)) == 1;
+        has_issuer |= X509_NAME_cmp(X509_CRL_get_issuer(crl), X509_get_issuer_name(cert)) == 0;
+        has_serial |= X509_CRL_get0_by_serial(crl, &found, X509_get_serialNumber(cert)) == 1;
     }
     return has_serial && !has_issuer;
 }

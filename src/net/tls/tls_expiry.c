@@ -1,3 +1,6 @@
+/* A source is one watched `struct tls`. Its `use` names the kind of connection that it is for, and one use can have
+ * two sources, a server and a client. Each source has two files to check: its own certificate with the chain, and
+ * its CAs. */
 #include "net/tls/tls_expiry.h"
 
 #include "base/metrics.h"
@@ -73,6 +76,7 @@ static void list_file(const struct source *source, enum tls_file file, struct bu
     if (file == TLS_FILE_CERT) {
         STACK_OF(X509) *chain = NULL;
         SSL_CTX_get0_chain_certs(tls->context, &chain);
+        /* Index -1 stands for our own certificate, which OpenSSL stores apart from the chain. */
         for (int i = -1; i < 0 || i < sk_X509_num(chain); i++) {
             describe(i < 0 ? SSL_CTX_get0_certificate(tls->context) : sk_X509_value(chain, i),
                      &entry);
@@ -80,7 +84,7 @@ static void list_file(const struct source *source, enum tls_file file, struct bu
         }
         return;
     }
-    /* Handshakes on other threads sort the store's objects. */
+    /* Lock the store, because handshakes on other threads sort its objects. */
     X509_STORE *store = SSL_CTX_get_cert_store(tls->context);
     X509_STORE_lock(store);
     const STACK_OF(X509_OBJECT) *objects = X509_STORE_get0_objects(store);
@@ -100,7 +104,9 @@ static const struct certificate *certificates_of(const struct buf *list, size_t 
     return (const struct certificate *)(const void *)list->data;
 }
 
-/* Other members are assumed to have our settings: they verify a certificate if we would verify theirs. */
+/* Returns true if the other end is expected to verify this source's certificate. Other members are assumed to have
+ * our settings, so the source with the same use and the opposite role decides. Without one, only a server is
+ * verified. */
 static bool is_verified(const struct tls_expiry *expiry, const struct source *source)
 {
     bool is_server = source->tls->options.is_server;
@@ -113,7 +119,8 @@ static bool is_verified(const struct tls_expiry *expiry, const struct source *so
     return is_server;
 }
 
-/* Other members are assumed to trust the CAs that we trust. */
+/* Returns false only if `cert` has an issuer in our CA file, and that issuer's extended key usage forbids the role.
+ * Other members are assumed to trust the CAs that we trust. */
 static bool trusted_issuer_allows(SSL_CTX *context, X509 *cert, bool is_client)
 {
     X509_STORE_CTX *lookup = X509_STORE_CTX_new();
@@ -138,6 +145,8 @@ static const char *missing_usage(const struct tls_expiry *expiry, const struct s
         return NULL;
     }
     SSL_CTX_get0_chain_certs(source->tls->context, &chain);
+    /* Walk from our certificate up its chain to the trusted CA, and leave the loop at the first that forbids the
+     * role. */
     for (int i = 0; tls__allows_purpose(cert, is_client); i++) {
         if (i >= sk_X509_num(chain)) {
             if (trusted_issuer_allows(source->tls->context, cert, is_client)) {
@@ -171,6 +180,7 @@ static void warn(const struct tls_expiry *expiry, const struct certificate *cert
              log_str("subject", cert->subject), log_str("not-after", date));
 }
 
+/* Returns true if an earlier source with the same use has the same file. */
 static bool is_reported_earlier(const struct tls_expiry *expiry, const struct source *source,
                                 enum tls_file file)
 {
@@ -186,6 +196,7 @@ static bool is_reported_earlier(const struct tls_expiry *expiry, const struct so
     return false;
 }
 
+/* Warns of each certificate in the file that has expired or expires soon, and returns the file's state. */
 static enum tls_expiry_state check_file(const struct tls_expiry *expiry,
                                         const struct source *source, enum tls_file file)
 {
@@ -205,6 +216,7 @@ static enum tls_expiry_state check_file(const struct tls_expiry *expiry,
             state = TLS_EXPIRY_WARNING;
         }
     }
+    /* A CA file has expired when all its certificates have; a certificate file when its first one has. */
     if (count > 0 && (file == TLS_FILE_CA ? expired == count : certs[0].expires < now)) {
         state = TLS_EXPIRY_EXPIRED;
     }
@@ -238,19 +250,19 @@ static void expiry_on_reload(void *ctx, const struct tls *tls)
     }
 }
 
-static void start_day(struct tls_expiry *expiry)
+static void start_daily_timer(struct tls_expiry *expiry)
 {
     timer_start(expiry->loop, &expiry->daily,
                 loop_now(expiry->loop) + (uint64_t)DAY_SECONDS * NS_PER_SEC);
 }
 
-static void expiry_on_day(struct timer *timer)
+static void expiry_on_daily_timer(struct timer *timer)
 {
     struct tls_expiry *expiry = CONTAINER_OF(timer, struct tls_expiry, daily);
     for (size_t i = 0; i < expiry->count; i++) {
         check_source(expiry, &expiry->sources[i]);
     }
-    start_day(expiry);
+    start_daily_timer(expiry);
 }
 
 /* ---- the metric ------------------------------------------------------------------------------ */
@@ -269,7 +281,8 @@ static void export_generated(struct metrics *metrics, const struct certificate *
     }
 }
 
-/* A file may repeat a certificate, and a `struct tls` may share a file with another. */
+/* Exports the certificate's validity period. If the series exists, because a file repeats a certificate or is
+ * shared, the earlier expiry wins. */
 static void export_certificate(struct metrics *metrics, const struct certificate *cert)
 {
     struct buf labels = {0};
@@ -312,6 +325,8 @@ static void export_usage(const struct tls_expiry *expiry, const struct source *s
     buf_fini(&labels);
 }
 
+/* Rebuilds all series for a scrape, so that replaced certificates disappear, and starts a reload for the next
+ * scrape. */
 static void expiry_collect(void *ctx)
 {
     struct tls_expiry *expiry = ctx;
@@ -344,7 +359,7 @@ struct tls_expiry *tls_expiry_new(struct env *env, struct loop *loop, const stru
     expiry->loop = loop;
     expiry->log = log;
     expiry->metrics = metrics;
-    timer_init(&expiry->daily, expiry_on_day);
+    timer_init(&expiry->daily, expiry_on_daily_timer);
     if (metrics != NULL) {
         metrics_on_collect(metrics, expiry_collect, expiry);
     }
@@ -376,7 +391,7 @@ enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use,
     *source = (struct source){.tls = tls, .use = use, .is_generated = is_generated};
     tls->on_reload = expiry_on_reload;
     tls->on_reload_ctx = expiry;
-    start_day(expiry);
+    start_daily_timer(expiry);
     return check_source(expiry, source);
 }
 

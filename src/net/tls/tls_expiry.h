@@ -2,10 +2,10 @@
  *
  * A certificate with less than TLS_EXPIRY_WARNING_DAYS left is logged when it is added, after each reload
  * and once a day. etcdc_tls_certificate_expiry_timestamp_seconds shows the certificates that are in use. A
- * scrape also starts a reload, because a member whose connections all last has no other reason for one.
+ * scrape also starts a reload, because a member whose connections all stay open has no other reason for one.
  *
- * A certificate whose extended key usage does not permit its use is reported in the same ways. That stops no start:
- * a single member dials no peer, and clients may skip verification.
+ * A certificate whose extended key usage does not permit its use is reported in the same ways. That does not
+ * prevent a start: a single member dials no peer, and clients may skip verification.
  *
  * Ownership: it must be freed before its `struct tls`, and after the last scrape of `metrics`.
  * Threads:   loop thread only. */

@@ -13,8 +13,9 @@
 static CRYPTO_ONCE attach_once = CRYPTO_ONCE_STATIC_INIT;
 static atomic_bool is_attached;
 static atomic_bool is_shut_down;
-static atomic_uint operation_count;
+static atomic_uint operation_count; /* operations between tls_host_enter() and tls_host_leave() */
 
+/* Runs at the start of OpenSSL's cleanup: refuses new operations, and waits for those in progress. */
 static void await_operations(void)
 {
     atomic_store(&is_shut_down, true);
@@ -26,7 +27,7 @@ static void await_operations(void)
 static void attach(void)
 {
     crypto_skip_exit_cleanup();
-    posix_pin_module();
+    posix_pin_module(); /* The host must not unload the handler that is registered below. */
     /* Handlers run in reverse order, so libssl has to register its own first. */
     (void)OPENSSL_init_ssl(0, NULL);
     (void)OPENSSL_atexit(await_operations);

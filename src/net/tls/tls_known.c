@@ -19,14 +19,14 @@
 #define SESSION_SECONDS 600
 #define SESSIONS_MAX 1024 /* up to 8 KB each; beyond that the oldest is evicted */
 
-struct known_chain {
+struct cached_chain {
     uint8_t digest[SHA256_LEN];
     struct tls_validity validity;
 };
 
 struct tls_known {
     CRYPTO_RWLOCK *lock; /* handshakes compute on several threads */
-    struct known_chain chains[CHAINS_MAX];
+    struct cached_chain chains[CHAINS_MAX];
 };
 
 struct tls_known *tls__known_new(void)
@@ -53,7 +53,7 @@ int64_t tls__seconds_of(const ASN1_TIME *time, int64_t otherwise)
     return ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : otherwise;
 }
 
-static bool is_valid(const struct tls_validity *validity)
+static bool is_valid_now(const struct tls_validity *validity)
 {
     int64_t now = (int64_t)time(NULL); /* as X509_verify_cert() */
     return now > validity->begins && now < validity->ends;
@@ -74,19 +74,20 @@ struct tls_validity tls__validity_of(const STACK_OF(X509) * chain)
 
 /* ---- chains ---------------------------------------------------------------------------------- */
 
+/* Hashes the generation of the TLS files, the peer's certificate (index -1), and the chain that it sent. */
 static void digest_of(X509_STORE_CTX *store, uint64_t generation, uint8_t out[SHA256_LEN])
 {
-    STACK_OF(X509) *shown = X509_STORE_CTX_get0_untrusted(store);
+    STACK_OF(X509) *presented = X509_STORE_CTX_get0_untrusted(store);
     struct buf bytes = {0};
     buf_append(&bytes, &generation, sizeof(generation));
-    for (int i = -1; i < sk_X509_num(shown); i++) {
-        const X509 *cert = i < 0 ? X509_STORE_CTX_get0_cert(store) : sk_X509_value(shown, i);
-        unsigned char *text = NULL;
-        int len = i2d_X509(cert, &text);
+    for (int i = -1; i < sk_X509_num(presented); i++) {
+        const X509 *cert = i < 0 ? X509_STORE_CTX_get0_cert(store) : sk_X509_value(presented, i);
+        unsigned char *der = NULL;
+        int len = i2d_X509(cert, &der);
         if (len > 0) {
-            buf_append(&bytes, text, (size_t)len);
+            buf_append(&bytes, der, (size_t)len);
         }
-        OPENSSL_free(text);
+        OPENSSL_free(der);
     }
     sha256(buf_slice(&bytes), out);
     buf_fini(&bytes);
@@ -97,11 +98,11 @@ bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer)
     struct tls_known *known = peer->tls->known;
     uint8_t digest[SHA256_LEN];
     digest_of(store, peer->generation, digest);
-    struct known_chain *place = &known->chains[(digest[0] << 8 | digest[1]) % CHAINS_MAX];
+    struct cached_chain *slot = &known->chains[(digest[0] << 8 | digest[1]) % CHAINS_MAX];
     CRYPTO_THREAD_read_lock(known->lock);
-    struct known_chain found = *place;
+    struct cached_chain found = *slot;
     CRYPTO_THREAD_unlock(known->lock);
-    if (memcmp(found.digest, digest, SHA256_LEN) == 0 && is_valid(&found.validity)) {
+    if (memcmp(found.digest, digest, SHA256_LEN) == 0 && is_valid_now(&found.validity)) {
         peer->validity = found.validity;
         X509_STORE_CTX_set_error(store, X509_V_OK);
         return true;
@@ -112,7 +113,7 @@ bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer)
     memcpy(found.digest, digest, SHA256_LEN);
     found.validity = peer->validity;
     CRYPTO_THREAD_write_lock(known->lock);
-    *place = found;
+    *slot = found;
     CRYPTO_THREAD_unlock(known->lock);
     return true;
 }
@@ -130,15 +131,17 @@ static int on_hello(SSL *ssl, int *, void *)
     return SSL_CLIENT_HELLO_SUCCESS;
 }
 
-static void limit(SSL_SESSION *session, const struct tls_validity *validity)
+/* Sets the session's timeout to SESSION_SECONDS, or less if the peer's chain expires sooner. */
+static void limit_session_lifetime(SSL_SESSION *session, const struct tls_validity *validity)
 {
-    int64_t left = validity->ends - (int64_t)time(NULL);
-    SSL_SESSION_set_timeout(session, left <= 0                ? 0
-                                     : left < SESSION_SECONDS ? (long)left
-                                                              : SESSION_SECONDS);
+    int64_t seconds_left = validity->ends - (int64_t)time(NULL);
+    SSL_SESSION_set_timeout(session, seconds_left <= 0                ? 0
+                                     : seconds_left < SESSION_SECONDS ? (long)seconds_left
+                                                                      : SESSION_SECONDS);
 }
 
-/* TLS 1.3: each connection, a resumed one too, ends with a new session for the next. */
+/* TLS 1.3: each connection, a resumed one too, gets a new session for the next. The chain's validity period is
+ * stored in the session and passed on, because a resumed handshake has no chain to take it from. */
 static int on_ticket(SSL *ssl, void *)
 {
     struct tls_peer *peer = SSL_get_app_data(ssl);
@@ -150,16 +153,16 @@ static int on_ticket(SSL *ssl, void *)
         len == sizeof(peer->validity)) {
         memcpy(&peer->validity, data, len);
     }
-    limit(session, &peer->validity);
+    limit_session_lifetime(session, &peer->validity);
     return SSL_SESSION_set1_ticket_appdata(session, &peer->validity, sizeof(peer->validity));
 }
 
-/* TLS 1.2: the session of a full handshake is reused unchanged. */
+/* TLS 1.2: limits the lifetime of a full handshake's session, which later connections reuse unchanged. */
 static int on_session(SSL *ssl, SSL_SESSION *session)
 {
     const struct tls_peer *peer = SSL_get_app_data(ssl);
     if (SSL_version(ssl) < TLS1_3_VERSION) {
-        limit(session, &peer->validity);
+        limit_session_lifetime(session, &peer->validity);
     }
     return 0; /* keeps no reference */
 }

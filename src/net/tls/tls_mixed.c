@@ -1,17 +1,20 @@
 /* A listener that serves TLS and plaintext on one address. The first byte of a connection decides: a TLS client
  * begins with a handshake record (RFC 8446, 5.1), and no HTTP request begins with that byte.
  *
- *   inner listener ── on_accept ──> struct sniffer ── on_first ──> TLS listener ──> accept()
+ *   inner listener ── on_accept ──> struct sniffer ── 1st byte ──> TLS listener ──> accept()
  *                                                         └─────── plaintext ─────> accept()
  *
- * The byte is not lost: the next read of the socket returns it first. */
+ * The byte is not lost: the next read of the socket returns it first.
+ *
+ * A sniffer stays in place as a wrapper of its socket. The TLS listener wraps `source`, a stand-in listener that
+ * only stores its accept callback, through which on_first_byte() passes the TLS connections. */
 #include "base/mem.h"
 #include "net/tls/tls.h"
 
 #define HANDSHAKE_RECORD 0x16
 /* A connection that sends nothing for this long is closed, like one whose TLS handshake times out. */
-#define FIRST_NS (10 * NS_PER_SEC)
-#define SILENT_MAX 4096 /* connections without a first byte; beyond that the oldest is closed */
+#define FIRST_BYTE_TIMEOUT_NS (10 * NS_PER_SEC)
+#define UNDECIDED_MAX 4096 /* connections without a first byte; beyond that the oldest is closed */
 
 struct mixed {
     struct listener listener;
@@ -23,8 +26,8 @@ struct mixed {
     void *ctx;
     accept_fn *tls_accept; /* the TLS listener's callback */
     void *tls_accept_ctx;
-    struct list silent; /* of struct sniffer, the oldest first */
-    size_t silent_count;
+    struct list undecided; /* of struct sniffer, the oldest first */
+    size_t undecided_count;
 };
 
 /* Wraps an accepted socket, to read its first byte and return that byte with the next read. */
@@ -39,7 +42,7 @@ struct sniffer {
     uint8_t first;
     bool has_first; /* `first` has been read here, but not yet by the user */
     bool wants_read;
-    struct task again; /* notifies the user that `first` is readable */
+    struct task notify_task; /* notifies the user that `first` is readable */
     const struct sock_handler *handler;
     void *ctx;
 };
@@ -54,11 +57,12 @@ static struct sniffer *sniffer_of(struct sock *sock)
 
 /* ---- until the first byte -------------------------------------------------------------------- */
 
-static void leave_silent(struct sniffer *sniffer)
+/* Removes the sniffer from the connections that await their first byte, and stops its timeout. */
+static void leave_undecided(struct sniffer *sniffer)
 {
     if (sniffer->mixed != NULL) {
         list_del(&sniffer->link);
-        sniffer->mixed->silent_count--;
+        sniffer->mixed->undecided_count--;
         sniffer->mixed = NULL;
         timer_stop(sniffer->loop, &sniffer->timer);
     }
@@ -66,8 +70,8 @@ static void leave_silent(struct sniffer *sniffer)
 
 static void sniffer_close(struct sniffer *sniffer)
 {
-    leave_silent(sniffer);
-    loop_task_remove(&sniffer->again);
+    leave_undecided(sniffer);
+    loop_task_remove(&sniffer->notify_task);
     sock_close(&sniffer->inner);
     mem_free(sniffer);
 }
@@ -77,7 +81,7 @@ static void on_timer(struct timer *timer)
     sniffer_close(CONTAINER_OF(timer, struct sniffer, timer));
 }
 
-static void on_first(struct sock *inner, void *ctx)
+static void on_first_byte(struct sock *inner, void *ctx)
 {
     struct sniffer *sniffer = ctx;
     struct mixed *mixed = sniffer->mixed;
@@ -90,7 +94,7 @@ static void on_first(struct sock *inner, void *ctx)
         sniffer_close(sniffer);
         return;
     }
-    leave_silent(sniffer);
+    leave_undecided(sniffer);
     sniffer->has_first = true;
     struct sock_addr peer = sniffer->peer; /* the callee may close the socket */
     if (sniffer->first == HANDSHAKE_RECORD) {
@@ -116,21 +120,22 @@ static void on_writable(struct sock *, void *ctx)
     sniffer->handler->writable(&sniffer->sock, sniffer->ctx);
 }
 
-static const struct sock_handler first_events = {.readable = on_first};
+static const struct sock_handler first_events = {.readable = on_first_byte};
 static const struct sock_handler events = {.readable = on_readable, .writable = on_writable};
 
-static void on_again(struct task *task)
+static void on_notify_task(struct task *task)
 {
-    struct sniffer *sniffer = CONTAINER_OF(task, struct sniffer, again);
+    struct sniffer *sniffer = CONTAINER_OF(task, struct sniffer, notify_task);
     if (sniffer->has_first && sniffer->wants_read) {
         sniffer->handler->readable(&sniffer->sock, sniffer->ctx);
     }
 }
 
+/* Schedules a readable event for the stored byte, for which the inner socket will raise none. */
 static void notify_first_byte(struct sniffer *sniffer)
 {
     if (sniffer->has_first && sniffer->wants_read) {
-        loop_task_add(sniffer->loop, LOOP_INPUT, &sniffer->again);
+        loop_task_add(sniffer->loop, LOOP_INPUT, &sniffer->notify_task);
     }
 }
 
@@ -144,14 +149,14 @@ static void on_accept(struct sock *inner, const struct sock_addr *peer, void *ct
     sniffer->mixed = mixed;
     sniffer->peer = *peer;
     sniffer->wants_read = true;
-    task_init(&sniffer->again, on_again);
+    task_init(&sniffer->notify_task, on_notify_task);
     timer_init(&sniffer->timer, on_timer);
-    if (mixed->silent_count == SILENT_MAX) {
-        sniffer_close(CONTAINER_OF(mixed->silent.next, struct sniffer, link));
+    if (mixed->undecided_count == UNDECIDED_MAX) {
+        sniffer_close(CONTAINER_OF(mixed->undecided.next, struct sniffer, link));
     }
-    list_add_tail(&mixed->silent, &sniffer->link);
-    mixed->silent_count++;
-    timer_start(mixed->loop, &sniffer->timer, loop_now(mixed->loop) + FIRST_NS);
+    list_add_tail(&mixed->undecided, &sniffer->link);
+    mixed->undecided_count++;
+    timer_start(mixed->loop, &sniffer->timer, loop_now(mixed->loop) + FIRST_BYTE_TIMEOUT_NS);
     sock_set_handler(inner, &first_events, sniffer);
 }
 
@@ -224,13 +229,14 @@ static void sniffer_local_addr(const struct sock *base, struct sock_addr *out)
     sock_local_addr(CONTAINER_OF_CONST(base, struct sniffer, sock)->inner, out);
 }
 
+/* Returns NULL, which prevents offloading to an I/O thread, until the user has read the stored byte. */
 static struct sock *sniffer_wrapped(struct sock *base)
 {
     struct sniffer *sniffer = sniffer_of(base);
     return sniffer->has_first ? NULL : sniffer->inner;
 }
 
-static void sniffer_end(struct sock *base)
+static void sniffer_sock_close(struct sock *base)
 {
     sniffer_close(sniffer_of(base));
 }
@@ -295,8 +301,8 @@ static void mixed_addr(const struct listener *listener, struct sock_addr *out)
 static void mixed_close(struct listener *listener)
 {
     struct mixed *mixed = mixed_of(listener);
-    while (!list_empty(&mixed->silent)) {
-        sniffer_close(CONTAINER_OF(mixed->silent.next, struct sniffer, link));
+    while (!list_empty(&mixed->undecided)) {
+        sniffer_close(CONTAINER_OF(mixed->undecided.next, struct sniffer, link));
     }
     listener_close(&mixed->secure);
     listener_close(&mixed->inner);
@@ -318,7 +324,7 @@ static const struct net_ops sniffer_ops = {
     .unsent = sniffer_unsent,
     .unacked_ns = sniffer_unacked_ns,
     .local_addr = sniffer_local_addr,
-    .close = sniffer_end,
+    .close = sniffer_sock_close,
     .wrapped = sniffer_wrapped,
 };
 static struct net sniffer_net = {.ops = &sniffer_ops};
@@ -330,7 +336,7 @@ struct listener *tls_mixed_listener(struct tls *tls, struct loop *loop, struct l
     mixed->source.net = &source_net;
     mixed->inner = inner;
     mixed->loop = loop;
-    list_init(&mixed->silent);
+    list_init(&mixed->undecided);
     mixed->secure = tls_listener(tls, &mixed->source);
     return &mixed->listener;
 }

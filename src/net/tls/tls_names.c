@@ -49,7 +49,7 @@ static uint8_t lower(uint8_t c)
     return c >= 'A' && c <= 'Z' ? c | 0x20 : c;
 }
 
-static bool are_same(struct slice a, struct slice b)
+static bool equal_ignoring_case(struct slice a, struct slice b)
 {
     bool is_same = a.len == b.len;
     for (size_t i = 0; i < a.len && is_same; i++) {
@@ -63,6 +63,7 @@ static bool is_host_char(uint8_t c)
     return (lower(c) >= 'a' && lower(c) <= 'z') || (c >= '0' && c <= '9') || c == '_';
 }
 
+/* Returns true for a non-empty label of letters, digits, "_" and "-" that does not begin with "-". */
 static bool is_label(struct slice label)
 {
     for (size_t i = 0; i < label.len; i++) {
@@ -73,10 +74,10 @@ static bool is_label(struct slice label)
     return label.len > 0;
 }
 
-/* Returns true for dot-separated labels, which may follow "*." if `may_be_wild`. */
-static bool is_host(struct slice name, bool may_be_wild)
+/* Returns true for dot-separated labels, which may follow "*." if `allows_wildcard`. */
+static bool is_host(struct slice name, bool allows_wildcard)
 {
-    if (may_be_wild && slice_starts(name, SLICE("*."))) {
+    if (allows_wildcard && slice_starts(name, SLICE("*."))) {
         name = slice_skip(name, 2);
     }
     for (;;) {
@@ -98,44 +99,44 @@ static struct slice after_first_label(struct slice name)
     return dot == NULL ? SLICE_EMPTY : slice_skip(name, (size_t)(dot - name.data) + 1);
 }
 
-/* A wildcard matches exactly one label, the first. If either name is not a valid host name, they must be equal
- * except for case. */
-static bool name_fits(struct slice name, struct slice host)
+/* Matches a certificate's DNS name to a host. A wildcard matches exactly one label, the first. If either name is not
+ * a valid host name, they must be equal except for case. */
+static bool name_matches(struct slice name, struct slice host)
 {
-    struct slice plain = host;
-    if (plain.len > 0 && plain.data[plain.len - 1] == '.') {
-        plain.len--;
+    struct slice bare_host = host;
+    if (bare_host.len > 0 && bare_host.data[bare_host.len - 1] == '.') {
+        bare_host.len--;
     }
-    if (!is_host(plain, false) || !is_host(name, true)) {
-        return is_text(name) && !slice_eq_str(name, ".") && are_same(name, host);
+    if (!is_host(bare_host, false) || !is_host(name, true)) {
+        return is_text(name) && !slice_eq_str(name, ".") && equal_ignoring_case(name, host);
     }
     if (slice_starts(name, SLICE("*."))) {
-        struct slice rest = after_first_label(plain);
-        return rest.len > 0 && are_same(slice_skip(name, 2), rest);
+        struct slice rest = after_first_label(bare_host);
+        return rest.len > 0 && equal_ignoring_case(slice_skip(name, 2), rest);
     }
-    return are_same(name, plain);
+    return equal_ignoring_case(name, bare_host);
 }
 
-bool tls__is_for(const X509 *cert, const char *host)
+bool tls__matches_host(const X509 *cert, const char *host)
 {
     uint8_t wanted[ADDRESS_LEN];
     uint8_t given[ADDRESS_LEN];
     bool is_address = address_of(host, wanted);
-    bool fits = false;
+    bool matches = false;
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
-    for (int i = 0; i < sk_GENERAL_NAME_num(names) && !fits; i++) {
+    for (int i = 0; i < sk_GENERAL_NAME_num(names) && !matches; i++) {
         const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
         if (is_address) {
-            fits = name->type == GEN_IPADD && address_set(name->d.iPAddress, given) &&
-                   memcmp(given, wanted, ADDRESS_LEN) == 0;
+            matches = name->type == GEN_IPADD && address_set(name->d.iPAddress, given) &&
+                      memcmp(given, wanted, ADDRESS_LEN) == 0;
         } else if (name->type == GEN_DNS) {
-            fits = name_fits(slice_of(ASN1_STRING_get0_data(name->d.dNSName),
-                                      (size_t)ASN1_STRING_length(name->d.dNSName)),
-                             slice_str(host));
+            matches = name_matches(slice_of(ASN1_STRING_get0_data(name->d.dNSName),
+                                            (size_t)ASN1_STRING_length(name->d.dNSName)),
+                                   slice_str(host));
         }
     }
     GENERAL_NAMES_free(names);
-    return fits;
+    return matches;
 }
 
 /* ---- the common name ------------------------------------------------------------------------- */
@@ -143,14 +144,15 @@ bool tls__is_for(const X509 *cert, const char *host)
 bool tls__common_name(const X509 *cert, struct buf *out)
 {
     X509_NAME *subject = X509_get_subject_name(cert);
-    int at = -1;
+    int last_index = -1;
     for (int next = -1; (next = X509_NAME_get_index_by_NID(subject, NID_commonName, next)) >= 0;) {
-        at = next;
+        last_index = next;
     }
     unsigned char *text = NULL;
-    int len = at < 0 ? -1
-                     : ASN1_STRING_to_UTF8(
-                           &text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+    int len = last_index < 0
+                  ? -1
+                  : ASN1_STRING_to_UTF8(
+                        &text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, last_index)));
     bool is_found = len >= 0 && (len == 0 || memchr(text, 0, (size_t)len) == NULL);
     if (is_found) {
         buf_append(out, text, (size_t)len);

@@ -90,7 +90,7 @@ static X509 *cert_new(struct slice in, size_t only, const struct entry *extra)
 static bool is_good(struct slice in, size_t only, const struct entry *extra, const char *host)
 {
     X509 *cert = cert_new(in, only, extra);
-    bool is_for = tls__is_for(cert, host);
+    bool is_for = tls__matches_host(cert, host);
     X509_free(cert);
     return is_for;
 }
@@ -100,10 +100,10 @@ static void check_beside_openssl(X509 *cert, const char *host)
 {
     unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
     if (host[0] != 0 && host[0] != '.' && X509_check_host(cert, host, 0, flags, NULL) == 1) {
-        ASSERT(tls__is_address(host) || tls__is_for(cert, host));
+        ASSERT(tls__is_address(host) || tls__matches_host(cert, host));
     }
     if (tls__is_address(host) && X509_check_ip_asc(cert, host, 0) == 1) {
-        ASSERT(tls__is_for(cert, host));
+        ASSERT(tls__matches_host(cert, host));
     }
 }
 
@@ -153,7 +153,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     memcpy(host, text.len == 0 ? (const uint8_t *)"" : text.data, text.len);
     X509 *cert = cert_new(in, SIZE_MAX, NULL);
-    bool is_for = tls__is_for(cert, host);
+    bool is_for = tls__matches_host(cert, host);
     check_beside_openssl(cert, host);
     check_entries(in, host, is_for);
     check_common_name(in, cert);

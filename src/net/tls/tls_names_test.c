@@ -61,7 +61,7 @@ TEST(tls_names, a_certificate_is_for_the_hosts_that_go_takes_it_for)
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         X509 *cert = cert_for(rows[i].name);
-        if (tls__is_for(cert, rows[i].host) != rows[i].is_for) {
+        if (tls__matches_host(cert, rows[i].host) != rows[i].is_for) {
             fail_msg("certificate for '%s', host '%s'", rows[i].name, rows[i].host);
         }
         X509_free(cert);

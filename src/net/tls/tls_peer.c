@@ -26,7 +26,7 @@ int64_t tls_peer_expiry(const struct sock *sock)
     if (ssl == NULL) {
         return 0;
     }
-    /* Only a verified chain includes the CA. */
+    /* Prefer the verified chain, which includes the CA. INT64_MAX means that none was verified. */
     const struct tls_peer *peer = SSL_get_app_data(ssl);
     int64_t verified = peer->validity.ends;
     return verified != INT64_MAX ? verified : tls__validity_of(SSL_get_peer_cert_chain(ssl)).ends;

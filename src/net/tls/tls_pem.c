@@ -23,7 +23,7 @@ static bool is_blank(uint8_t c)
     return c == ' ' || c == '\t' || c == '\r';
 }
 
-static bool has_end(struct slice text, struct slice end)
+static bool ends_with(struct slice text, struct slice end)
 {
     return text.len >= end.len && slice_eq(slice_skip(text, text.len - end.len), end);
 }
@@ -34,7 +34,7 @@ static bool is_boundary(struct slice line, struct slice mark, struct slice *labe
     while (line.len > 0 && is_blank(line.data[line.len - 1])) {
         line.len--;
     }
-    if (line.len < mark.len + DASHES.len || !slice_starts(line, mark) || !has_end(line, DASHES)) {
+    if (line.len < mark.len + DASHES.len || !slice_starts(line, mark) || !ends_with(line, DASHES)) {
         return false;
     }
     *label_out = slice_of(line.data + mark.len, line.len - mark.len - DASHES.len);
@@ -99,7 +99,7 @@ EVP_PKEY *tls__pem_key(struct slice text)
     EVP_PKEY *key = NULL;
     while (key == NULL && tls__pem_next(&text, &label, &der)) {
         const uint8_t *at = der.data;
-        if (has_end(label, SLICE("PRIVATE KEY")) && der.len > 0) {
+        if (ends_with(label, SLICE("PRIVATE KEY")) && der.len > 0) {
             key = d2i_AutoPrivateKey(NULL, &at, (long)der.len);
         }
     }
@@ -116,11 +116,13 @@ struct system_cas {
     struct disk *disk;
     X509_STORE *store;
     const char *directory;
-    /* A distribution has each CA in a bundle, in a file and in a link, and parsing one is slow. */
+    /* The SHA-256 of each certificate seen, to skip duplicates: a distribution has each CA in a bundle, in a file
+     * and in a link, and parsing one is slow. */
     struct buf digests;
 };
 
-static bool is_new(struct system_cas *cas, struct slice der)
+/* Records the certificate's digest. Returns false if it had been seen before. */
+static bool mark_seen(struct system_cas *cas, struct slice der)
 {
     uint8_t digest[SHA256_LEN];
     sha256(der, digest);
@@ -142,7 +144,7 @@ static bool add_file(struct system_cas *cas, const char *path)
     bool is_read = disk_read_file(cas->disk, path, TLS_FILE_MAX, &text, NULL) == ERR_OK;
     struct slice rest = is_read ? buf_slice(&text) : SLICE_EMPTY;
     while (tls__pem_next(&rest, &label, &der)) {
-        X509 *cert = slice_eq_str(label, "CERTIFICATE") && is_new(cas, buf_slice(&der))
+        X509 *cert = slice_eq_str(label, "CERTIFICATE") && mark_seen(cas, buf_slice(&der))
                          ? tls__parse_certificate(buf_slice(&der))
                          : NULL;
         if (cert != NULL) {
@@ -186,6 +188,7 @@ void tls__add_system_cas(struct disk *disk, X509_STORE *store)
     if (file != NULL) {
         add_file(&cas, file);
     }
+    /* Without SSL_CERT_FILE, use the first bundle that can be read. */
     for (size_t i = 0; file == NULL && i < ARRAY_LEN(bundles) && !add_file(&cas, bundles[i]);) {
         i++;
     }

@@ -141,7 +141,7 @@ bool tls__is_revoked(X509_STORE *store, X509 *cert);
 /* tls_names.c: returns true if `host` is an IP address. */
 bool tls__is_address(const char *host);
 /* Returns true if a subject alternative name matches `host`. The common name is never used. */
-bool tls__is_for(const X509 *cert, const char *host);
+bool tls__matches_host(const X509 *cert, const char *host);
 /* Appends the last common name, as in Go. Returns false if there is none, or it contains a NUL byte. */
 bool tls__common_name(const X509 *cert, struct buf *out);
 

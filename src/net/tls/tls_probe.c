@@ -24,8 +24,8 @@ static FALLIBLE handshake(SSL_CTX *context, const char *host, uint16_t port, str
     SSL_set_tlsext_host_name(ssl, name);
     enum err err = ERR_OK;
     bool is_connected = BIO_do_connect(bio) == 1 && BIO_do_handshake(bio) == 1;
-    bool is_for = is_connected && tls__is_for(SSL_get0_peer_certificate(ssl), host);
-    if (!is_for) {
+    bool matches_host = is_connected && tls__matches_host(SSL_get0_peer_certificate(ssl), host);
+    if (!matches_host) {
         long code = is_connected ? X509_V_ERR_HOSTNAME_MISMATCH : SSL_get_verify_result(ssl);
         err = errf(why, ERR_PERM, "%s",
                    code != X509_V_OK ? X509_verify_cert_error_string(code) : "no connection");

@@ -7,13 +7,22 @@
  * not delay a revocation or a renewal.
  *
  * The files may be on a file system that hangs, so reading holds no pool thread and no reference:
- * freeing the `struct tls` abandons it. */
+ * freeing the `struct tls` abandons it.
+ *
+ * The state of a reload, as a new handshake sees it:
+ *
+ *   is_refreshing   is_overdue
+ *   false           false        no reload is in progress; the handshake starts one
+ *   true            false        the files are being read or parsed; the handshake waits in tls->waiting
+ *   true            true         the read has exceeded READ_TIMEOUT_NS; the handshake uses the current context
+ *
+ * tls->files has the last usable contents, tls->read the new ones, and tls->next the context built from them. */
 #include "env/posix/posix_files.h"
 #include "net/tls/tls_priv.h"
 
 /* Handshakes wait this long for the files, and then use the last usable ones until the read returns.
  * A slow disk needs far less, and clients time out after 5 s. */
-#define READ_PATIENCE_NS (2 * NS_PER_SEC)
+#define READ_TIMEOUT_NS (2 * NS_PER_SEC)
 
 /* Returns the text that replaces a file; empty if the file is read. */
 static struct slice pem_of(const struct tls *tls, size_t file)
@@ -36,6 +45,7 @@ static void encode_paths(const struct tls *tls, struct buf *out)
     }
 }
 
+/* Consumes the next file of a posix_files_read() result. Returns the configured PEM text if the file is not read. */
 static struct slice next_content(const struct tls *tls, size_t file, struct slice *response)
 {
     struct slice content = posix_files_next(response);
@@ -89,12 +99,13 @@ static void report_and_resume(struct tls *tls)
     tls__unref(tls);
 }
 
-/* Loads the files [first, last] as they were read, together with the last usable other ones. */
-static void load_some(struct tls *tls, enum tls_file first, enum tls_file last)
+/* Builds tls->next from the new contents of the files [first, last] and the last usable contents of the others. If
+ * those are unusable, tls->next stays as it was and the error is recorded. */
+static void load_file_group(struct tls *tls, enum tls_file first, enum tls_file last)
 {
     struct buf files[TLS_FILE_COUNT] = {{0}};
     struct errbuf why = {""};
-    SSL_CTX *before = tls->next;
+    SSL_CTX *previous = tls->next;
     bool has_changed = false;
     for (size_t i = first; i <= last; i++) {
         has_changed = has_changed || !slice_eq(buf_slice(&tls->read[i]), buf_slice(&tls->files[i]));
@@ -107,10 +118,10 @@ static void load_some(struct tls *tls, enum tls_file first, enum tls_file last)
                          buf_slice(i >= first && i <= last ? &tls->read[i] : &tls->files[i]));
     }
     if (tls__load(tls, files, &why) == ERR_OK) {
-        SSL_CTX_free(before);
+        SSL_CTX_free(previous);
         return;
     }
-    tls->next = before;
+    tls->next = previous;
     if (tls->reload_error.text[0] == 0) { /* A read error names the cause better. */
         tls->reload_error = why;
     }
@@ -120,9 +131,9 @@ static void parse_files(struct job *job)
 {
     struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
     if (tls_host_enter()) {
-        load_some(tls, TLS_FILE_CERT, TLS_FILE_KEY);
-        load_some(tls, TLS_FILE_CA, TLS_FILE_CA);
-        load_some(tls, TLS_FILE_CRL, TLS_FILE_CRL);
+        load_file_group(tls, TLS_FILE_CERT, TLS_FILE_KEY);
+        load_file_group(tls, TLS_FILE_CA, TLS_FILE_CA);
+        load_file_group(tls, TLS_FILE_CRL, TLS_FILE_CRL);
         tls_host_leave();
     }
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {
@@ -130,6 +141,7 @@ static void parse_files(struct job *job)
     }
 }
 
+/* Installs the new context, if there is one, and ends the reload. */
 static void finish_refresh(struct job *job)
 {
     struct tls *tls = CONTAINER_OF(job, struct tls, refresh);
@@ -154,7 +166,8 @@ static void on_read(enum err err, struct slice response, const char *why, void *
     tls->is_overdue = false;
     tls->refs++;
     errf(&tls->reload_error, err, "%s", err == ERR_OK ? "" : why);
-    if (response.len == 0 || !have_files_changed(tls, response)) { /* 0: the read never ran */
+    /* The response is empty if no thread was available for the read. */
+    if (response.len == 0 || !have_files_changed(tls, response)) {
         finish_refresh(&tls->refresh);
         return;
     }
@@ -186,7 +199,7 @@ void tls_refresh(struct tls *tls)
     tls->is_refreshing = paths.len > TLS_FILE_COUNT; /* at least one path is set */
     if (tls->is_refreshing) {
         timer_init(&tls->overdue, on_read_overdue);
-        timer_start(tls->loop, &tls->overdue, env_now_mono(tls->env) + READ_PATIENCE_NS);
+        timer_start(tls->loop, &tls->overdue, env_now_mono(tls->env) + READ_TIMEOUT_NS);
         posix_files_read_start(tls->env, buf_slice(&paths), on_read, tls, &tls->reading);
     }
     buf_fini(&paths);

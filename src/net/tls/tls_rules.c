@@ -24,18 +24,19 @@ static bool is_one_of(int nid, const int *nids, size_t count)
     return false;
 }
 
-static bool is_known_name(const GENERAL_NAME *name)
+/* Returns true for the four types of name that Go parses. */
+static bool is_go_name_type(const GENERAL_NAME *name)
 {
     return name->type == GEN_DNS || name->type == GEN_IPADD || name->type == GEN_EMAIL ||
            name->type == GEN_URI;
 }
 
-static bool has_known_name(const X509 *cert)
+static bool has_go_name_type(const X509 *cert)
 {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     bool has = false;
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
-        has = has || is_known_name(sk_GENERAL_NAME_value(names, i));
+        has = has || is_go_name_type(sk_GENERAL_NAME_value(names, i));
     }
     GENERAL_NAMES_free(names);
     return has;
@@ -57,7 +58,8 @@ static unsigned constrained_types(const X509 *cert)
     return types;
 }
 
-static bool is_understood(const X509 *cert, int nid)
+/* Returns true if Go handles this extension, so that it may be marked critical. */
+static bool is_handled_by_go(const X509 *cert, int nid)
 {
     static const int always[] = {NID_key_usage,
                                  NID_basic_constraints,
@@ -68,11 +70,12 @@ static bool is_understood(const X509 *cert, int nid)
                                  NID_policy_mappings,
                                  NID_inhibit_any_policy};
     unsigned known = 1u << GEN_DNS | 1u << GEN_IPADD | 1u << GEN_EMAIL | 1u << GEN_URI;
-    return nid == NID_subject_alt_name   ? has_known_name(cert)
+    return nid == NID_subject_alt_name   ? has_go_name_type(cert)
            : nid == NID_name_constraints ? (constrained_types(cert) & ~known) == 0
                                          : is_one_of(nid, always, ARRAY_LEN(always));
 }
 
+/* Rejects a repeated extension, and a critical one that Go does not handle. */
 static int check_extensions(const X509 *cert)
 {
     for (int i = 0; i < X509_get_ext_count(cert); i++) {
@@ -81,13 +84,14 @@ static int check_extensions(const X509 *cert)
         if (X509_get_ext_by_OBJ(cert, id, i) >= 0) {
             return X509_V_ERR_INVALID_EXTENSION;
         }
-        if (X509_EXTENSION_get_critical(extension) && !is_understood(cert, OBJ_obj2nid(id))) {
+        if (X509_EXTENSION_get_critical(extension) && !is_handled_by_go(cert, OBJ_obj2nid(id))) {
             return X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION;
         }
     }
     return X509_V_OK;
 }
 
+/* Go requires an RSA exponent of at most 31 bits. */
 static bool has_small_exponent(const EVP_PKEY *key)
 {
     BIGNUM *exponent = NULL;
@@ -109,8 +113,8 @@ static bool is_supported_key(const EVP_PKEY *key)
            is_one_of(OBJ_sn2nid(name), curves, ARRAY_LEN(curves));
 }
 
-/* The flag marks SHA-256, SHA-384 and SHA-512, with RSA-PSS only in its standard parameters, and EdDSA. The security
- * level has already excluded SHA-1. */
+/* X509_SIG_INFO_TLS marks SHA-256, SHA-384 and SHA-512, with RSA-PSS only in its standard parameters, and EdDSA. The
+ * security level has already excluded SHA-1. */
 static bool is_supported_signature(X509 *cert)
 {
     uint32_t flags = 0;
@@ -120,9 +124,9 @@ static bool is_supported_signature(X509 *cert)
 
 bool tls__allows_purpose(X509 *cert, bool is_client)
 {
+    /* OpenSSL returns all bits if the extension is absent. */
     uint32_t wanted = is_client ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
-    return (X509_get_extended_key_usage(cert) & (wanted | XKU_ANYEKU)) !=
-           0; /* all bits if it is absent */
+    return (X509_get_extended_key_usage(cert) & (wanted | XKU_ANYEKU)) != 0;
 }
 
 /* Only a version 1 certificate may sign without basic constraints. */
@@ -146,6 +150,7 @@ static bool ends_with(struct slice text, struct slice end)
                                end.len) == 0;
 }
 
+/* Returns what follows "://", without the port and the path. */
 static struct slice host_of_uri(struct slice uri)
 {
     const uint8_t *at = uri.len == 0 ? NULL : memmem(uri.data, uri.len, "://", 3);
@@ -161,10 +166,11 @@ static struct slice host_of_uri(struct slice uri)
     return host;
 }
 
-/* Go excludes a wildcard that covers an excluded name, and also the subdomains of an excluded email or URI host. */
+/* Returns true for the names that Go excludes and OpenSSL does not: a wildcard that covers the excluded DNS name
+ * ("*.example.com" for "a.example.com"), and a subdomain of an excluded email or URI host. */
 static bool is_excluded(const GENERAL_NAME *name, const GENERAL_NAME *excluded)
 {
-    if (name->type != excluded->type || !is_known_name(name) || name->type == GEN_IPADD) {
+    if (name->type != excluded->type || !is_go_name_type(name) || name->type == GEN_IPADD) {
         return false;
     }
     struct slice text = name->type == GEN_URI ? host_of_uri(text_of(name)) : text_of(name);
@@ -198,7 +204,7 @@ static bool has_excluded_name(const X509 *cert, const X509 *issuer)
 
 /* ---- syntax ---------------------------------------------------------------------------------- */
 
-/* It has printable ASCII characters only, and no empty label; it may be empty as a whole. */
+/* Returns true if the name has only printable ASCII characters and no empty label. It may be empty as a whole. */
 static bool is_domain(struct slice name)
 {
     for (size_t i = 0; i < name.len; i++) {
@@ -221,6 +227,7 @@ static bool is_ascii(struct slice text)
     return true;
 }
 
+/* Returns true if Go can parse the URI. Under name constraints, its host must be a domain name. */
 static bool is_uri(struct slice text, bool is_constrained)
 {
     struct arena arena;
@@ -241,14 +248,15 @@ static bool is_mailbox(struct slice text)
            is_domain(slice_skip(text, (size_t)(at - text.data) + 1));
 }
 
-/* Below a CA with name constraints of any type, Go parses every name more strictly. */
+/* Checks the syntax of the subject alternative names. `is_constrained` is set below a CA with name constraints of
+ * any type, where Go parses every name more strictly. */
 static bool are_names_valid(const X509 *cert, bool is_constrained)
 {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     bool is_valid = true;
     for (int i = 0; i < sk_GENERAL_NAME_num(names) && is_valid; i++) {
         const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
-        if (!is_known_name(name) || name->type == GEN_IPADD) {
+        if (!is_go_name_type(name) || name->type == GEN_IPADD) {
             continue;
         }
         struct slice text = text_of(name);
@@ -268,10 +276,11 @@ enum key_usage tls__key_usage(const X509 *cert)
     if (at < 0) {
         return KEY_USAGE_ABSENT;
     }
-    /* The tag, a short length, the number of padding bits, and the bits. */
+    /* The value is a DER BIT STRING: the tag, a one-byte length, the number of padding bits, and the bits. */
     const ASN1_OCTET_STRING *value = X509_EXTENSION_get_data(X509_get_ext(cert, at));
     const uint8_t *der = ASN1_STRING_get0_data(value);
     int len = ASN1_STRING_length(value);
+    /* Reject a second key usage extension, another tag, and a length that is 0, in long form, or past the end. */
     if (X509_get_ext_by_NID(cert, NID_key_usage, at) >= 0 || len < 3 ||
         der[0] != V_ASN1_BIT_STRING || der[1] == 0 || der[1] > 127 || der[1] > len - 2) {
         return KEY_USAGE_MALFORMED;
@@ -281,9 +290,11 @@ enum key_usage tls__key_usage(const X509 *cert)
     if (bits.len == 0) {
         return padding == 0 ? KEY_USAGE_EMPTY : KEY_USAGE_MALFORMED;
     }
+    /* DER requires the padding bits to be zero. */
     if (padding > 7 || (bits.data[bits.len - 1] & ((1u << padding) - 1)) != 0) {
         return KEY_USAGE_MALFORMED;
     }
+    /* Only nine bits are defined: the first byte, and the top bit of the second. */
     return bits.data[0] != 0 || (bits.len > 1 && bits.data[1] >= 0x80) ? KEY_USAGE_SET
                                                                        : KEY_USAGE_EMPTY;
 }
@@ -293,6 +304,7 @@ int tls__check_syntax(X509 *cert)
     enum { POINT_UNCOMPRESSED = 4 };
     const EVP_PKEY *key = X509_get0_pubkey(cert);
     const ASN1_BIT_STRING *bits = X509_get0_pubkey_bitstr(cert);
+    /* Go parses an EC key only on a supported curve and as an uncompressed point. */
     if (key != NULL && EVP_PKEY_is_a(key, "EC") &&
         (!is_supported_key(key) || ASN1_STRING_length(bits) == 0 ||
          ASN1_STRING_get0_data(bits)[0] != POINT_UNCOMPRESSED)) {
@@ -309,6 +321,7 @@ int tls__check_syntax(X509 *cert)
 
 /* ---- a chain --------------------------------------------------------------------------------- */
 
+/* Checks the certificate at `depth` (0 is the leaf), and applies its name constraints to the certificates below it. */
 static int check_certificate(const STACK_OF(X509) * chain, int depth, bool is_client)
 {
     X509 *cert = sk_X509_value(chain, depth);

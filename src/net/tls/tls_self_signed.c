@@ -37,7 +37,7 @@ static void add_extension(X509 *cert, int kind, const char *value)
     }
 }
 
-static X509 *make(EVP_PKEY *key, const char *names, unsigned years, wall_ns now)
+static X509 *make_certificate(EVP_PKEY *key, const char *names, unsigned years, wall_ns now)
 {
     X509 *cert = X509_new();
     X509_NAME *name = X509_get_subject_name(cert);
@@ -83,7 +83,7 @@ FALLIBLE tls_self_signed(struct disk *disk, const char *dir, const struct tls_na
             add_name(&names, hosts->items[i]);
         }
         EVP_PKEY *key = EVP_EC_gen("P-256");
-        X509 *cert = make(key, buf_cstr(&names), years, now);
+        X509 *cert = make_certificate(key, buf_cstr(&names), years, now);
         BIO *cert_pem = BIO_new(BIO_s_mem());
         BIO *key_pem = BIO_new(BIO_s_mem());
         PEM_write_bio_X509(cert_pem, cert);

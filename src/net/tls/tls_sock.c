@@ -5,12 +5,17 @@
  *   HANDSHAKE   exchanges messages, with one job per step, and then checks the peer's DNS names
  *   UP          belongs to its user, until that closes it
  *
- * A running job owns the whole socket: the loop neither reads nor writes it. If it is closed meanwhile, it is freed
- * when the job completes.
+ * A running job owns the whole socket: the loop neither reads nor writes it. `inner == NULL` means closed; freeing
+ * waits until neither a job (is_job_running) nor a callback of the user (is_in_callback) is running.
  *
- * Writes: if the inner socket accepts only a part of the ciphertext, the rest stays in `out`, and its plaintext
- * (`owed`) counts as unwritten until that has been sent. So once everything is reported as written, the kernel has
- * it, and the socket may be closed. The caller passes the same plaintext to the next write, which skips it.
+ * Ciphertext passes through these buffers, which tls_bio.c connects to OpenSSL:
+ *
+ *   input    `feed` is what the current OpenSSL call may read; `in` keeps what it leaves
+ *   output   `batch` is the stack buffer of the current write; `out` keeps what the inner socket has not accepted
+ *
+ * Writes: while ciphertext remains in `out`, the plaintext of its batch (`unreported_len`) counts as unwritten. So
+ * once everything is reported as written, the kernel has it, and the socket may be closed. The caller passes the
+ * same plaintext to the next write, which skips it.
  *
  * net_read() and net_writev() may run on an I/O thread, so their buffers are on the stack. */
 #include "base/mem.h"
@@ -24,18 +29,18 @@
 
 /* The handshake timeout, as in Go's http.Transport. */
 #define HANDSHAKE_NS (10 * NS_PER_SEC)
-#define UNFINISHED_MAX 4096
+#define UNFINISHED_MAX 4096 /* concurrent handshakes; beyond that the oldest is closed */
 /* A handshake that has begun takes about this much memory, plus twice its input. */
 #define HANDSHAKE_BYTES ((uint64_t)32 * 1024)
-/* Handshakes may always take this much, so that renewals and operators get through. */
+/* Handshakes may always take this much, so that lease renewals and operators can still connect. */
 #define UNFINISHED_ALWAYS_BYTES ((uint64_t)8 << 20)
 /* The most handshake input that OpenSSL has not read yet. OpenSSL itself rejects longer certificates. */
 #define HANDSHAKE_IN_MAX ((size_t)256 * 1024)
 #define RECORD_LEN ((size_t)16384)
 #define READ_LEN ((size_t)64 * 1024)
 
-/* A connection that closes during the handshake, such as a port check, is not logged, as in upstream etcd. */
-#define CLOSED "EOF"
+/* The error of a connection that closes during the handshake, such as a port check. As upstream, it is not logged. */
+#define EOF_TEXT "EOF"
 
 struct tls_listener {
     struct listener listener;
@@ -64,9 +69,9 @@ static struct tls_sock *sock_of(struct sock *sock)
 
 /* ---- life of a socket ------------------------------------------------------------------------ */
 
-static void sock_free(struct tls_sock *sock)
+static void sock_free_unless_busy(struct tls_sock *sock)
 {
-    if (sock->is_working || sock->is_calling) {
+    if (sock->is_job_running || sock->is_in_callback) {
         return; /* called again when the job or the callback returns */
     }
     if (tls_host_enter()) {
@@ -81,6 +86,8 @@ static void sock_free(struct tls_sock *sock)
     mem_free(sock);
 }
 
+/* Removes the socket from the unfinished handshakes, and cancels its timeout, its DNS check and its wait for a
+ * reload. */
 static void leave_handshake(struct tls_sock *sock)
 {
     if (!list_empty(&sock->link)) {
@@ -93,19 +100,20 @@ static void leave_handshake(struct tls_sock *sock)
     timer_stop(sock->tls->loop, &sock->timer);
 }
 
+/* Closes the socket without a close_notify, and frees it as soon as that is safe. */
 static void sock_kill(struct tls_sock *sock)
 {
     if (sock->inner != NULL) {
         leave_handshake(sock);
-        loop_task_remove(&sock->again);
+        loop_task_remove(&sock->read_task);
         sock_close(&sock->inner);
-        sock_free(sock);
+        sock_free_unless_busy(sock);
     }
 }
 
 /* Writes `first` and then `out`, and keeps the rest in `out`. Returns false if anything is unsent; *err_out is set
  * if the write has failed. */
-static bool push(struct tls_sock *sock, struct slice first, enum err *err_out)
+static bool write_ciphertext(struct tls_sock *sock, struct slice first, enum err *err_out)
 {
     struct slice second = buf_slice(&sock->out);
     *err_out = ERR_OK;
@@ -127,15 +135,16 @@ static bool push(struct tls_sock *sock, struct slice first, enum err *err_out)
     return rest.len == 0;
 }
 
-static bool push_rest(struct tls_sock *sock, enum err *err_out)
+/* Writes what remains in `out`, with the results of write_ciphertext(). */
+static bool flush_out(struct tls_sock *sock, enum err *err_out)
 {
     *err_out = ERR_OK;
-    return sock->out.len == 0 || push(sock, SLICE_EMPTY, err_out);
+    return sock->out.len == 0 || write_ciphertext(sock, SLICE_EMPTY, err_out);
 }
 
 /* ---- handshakes ------------------------------------------------------------------------------ */
 
-/* Returns a copy, of which only the callback and its context remain valid. */
+/* Frees the dial. Returns a copy, of which only the callback and its context remain valid. */
 static struct tls_dial dial_free(struct tls_dial *dial)
 {
     struct tls_dial ended = *dial;
@@ -145,6 +154,7 @@ static struct tls_dial dial_free(struct tls_dial *dial)
     return ended;
 }
 
+/* Passes the socket to the dial's caller, or closes it and reports `failure` if that is not NULL. */
 static void finish_dial(struct tls_sock *sock, const char *failure)
 {
     struct tls_dial ended = dial_free(sock->dial);
@@ -162,9 +172,10 @@ static void finish_dial(struct tls_sock *sock, const char *failure)
 static void handshake_failed(struct tls_sock *sock, const char *why)
 {
     struct tls *tls = sock->tls;
-    bool is_ours = sock->ssl != NULL && !sock->is_working;
-    const char *name = is_ours ? SSL_get_servername(sock->ssl, TLSEXT_NAMETYPE_host_name) : NULL;
-    if (tls->options.rejected != NULL && strcmp(why, CLOSED) != 0) {
+    bool may_use_ssl = sock->ssl != NULL && !sock->is_job_running;
+    const char *name =
+        may_use_ssl ? SSL_get_servername(sock->ssl, TLSEXT_NAMETYPE_host_name) : NULL;
+    if (tls->options.rejected != NULL && strcmp(why, EOF_TEXT) != 0) {
         LOG_WARN(tls->options.log, tls->options.rejected,
                  log_str("remote-addr", sock->peer.address),
                  log_str("server-name", name == NULL ? "" : name), log_str("error", why));
@@ -203,8 +214,9 @@ static void on_names_checked(bool is_match, const char *why, void *ctx)
     handshake_failed(sock, sock->why.text);
 }
 
-/* The socket is not read meanwhile, and the handshake's timer keeps running. */
-static void check_names(struct tls_sock *sock)
+/* Starts the DNS check of the certificate's names against the peer's address. The socket is not read meanwhile, and
+ * the handshake's timer keeps running. */
+static void start_name_check(struct tls_sock *sock)
 {
     char host[sizeof(sock->peer.address)];
     tls__host_of(sock->peer.address, host, sizeof(host));
@@ -212,6 +224,7 @@ static void check_names(struct tls_sock *sock)
         sock->tls->env, host, buf_slice(&sock->peer.unverified_names), on_names_checked, sock);
 }
 
+/* Runs on the pool: feeds the buffered input to OpenSSL, and sets sock->outcome. */
 static void handshake_step(struct tls_sock *sock)
 {
     sock->feed = buf_slice(&sock->in);
@@ -241,18 +254,18 @@ static void on_job_run(struct job *job)
 static void after_handshake_step(struct tls_sock *sock)
 {
     enum err err;
-    sock->is_working = false;
+    sock->is_job_running = false;
     if (sock->inner == NULL) {
-        sock_free(sock);
+        sock_free_unless_busy(sock);
         return;
     }
-    push_rest(sock, &err); /* also sends the alert of a failure */
+    flush_out(sock, &err); /* also sends the alert of a failure */
     if (sock->outcome == OUTCOME_FAILED) {
         handshake_failed(sock, sock->why.text);
     } else if (err != ERR_OK) {
         handshake_failed(sock, "connection reset by peer");
     } else if (sock->outcome == OUTCOME_DONE && sock->peer.unverified_names.len > 0) {
-        check_names(sock);
+        start_name_check(sock);
     } else if (sock->outcome == OUTCOME_DONE) {
         handshake_done(sock);
     } else {
@@ -275,7 +288,7 @@ static void start_handshake_step(struct tls_sock *sock)
         return;
     }
     sock->stage = STAGE_HANDSHAKE;
-    sock->is_working = true;
+    sock->is_job_running = true;
     sock->job = (struct job){.run = on_job_run, .done = on_job_done};
     executor_submit(env_pool(tls->env, POOL_TLS), &sock->job);
 }
@@ -290,8 +303,8 @@ void tls__resume_waiting(struct tls *tls)
     }
 }
 
-/* Each handshake uses the files as they are when it starts, unless reading them hangs. */
-static void start_when_current(struct tls_sock *sock)
+/* Reloads the TLS files, and starts the handshake once that has finished or has timed out. */
+static void reload_and_start(struct tls_sock *sock)
 {
     struct tls *tls = sock->tls;
     tls_refresh(tls);
@@ -311,8 +324,8 @@ void tls_limit_handshakes(struct tls *tls, tls_memory_fn *has_memory, void *ctx)
     }
 }
 
-/* Counts `len` bytes of input. The pool allocates later, so the whole estimate has to fit in addition to the
- * measured memory. Returns false if the socket has been closed. */
+/* Adds `len` bytes of input to the memory estimate of the handshakes, and closes the oldest ones while it does not
+ * fit. The whole estimate is checked, because the pool allocates later. Returns false if this socket was closed. */
 static bool admit_input(struct tls_sock *sock, size_t len)
 {
     struct tls *tls = sock->tls;
@@ -338,7 +351,7 @@ static void on_handshake_readable(struct tls_sock *sock)
         return;
     }
     if (err != ERR_OK || sock->in.len + len > HANDSHAKE_IN_MAX) {
-        handshake_failed(sock, err == ERR_EOF  ? CLOSED
+        handshake_failed(sock, err == ERR_EOF  ? EOF_TEXT
                                : err == ERR_OK ? "tls: handshake message is too long"
                                                : "connection reset by peer");
         return;
@@ -349,7 +362,7 @@ static void on_handshake_readable(struct tls_sock *sock)
     buf_append(&sock->in, bytes, len);
     sock_want_read(sock->inner, false);
     if (sock->stage == STAGE_FRESH) {
-        start_when_current(sock);
+        reload_and_start(sock);
     } else {
         start_handshake_step(sock);
     }
@@ -366,24 +379,26 @@ static void on_timer(struct timer *timer)
 
 /* ---- the inner socket ------------------------------------------------------------------------ */
 
+/* Calls the user's readable handler, and schedules another call if input remains buffered here, for which the inner
+ * socket will raise no event. */
 static void call_readable(struct tls_sock *sock)
 {
     if (sock->handler == NULL || !sock->wants_read) {
         return;
     }
-    sock->is_calling = true;
+    sock->is_in_callback = true;
     sock->handler->readable(&sock->sock, sock->ctx);
-    sock->is_calling = false;
+    sock->is_in_callback = false;
     if (sock->inner == NULL) {
-        sock_free(sock);
+        sock_free_unless_busy(sock);
     } else if (sock->wants_read && (sock->in.len > 0 || SSL_pending(sock->ssl) > 0)) {
-        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->again);
+        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->read_task);
     }
 }
 
-static void on_again(struct task *task)
+static void on_read_task(struct task *task)
 {
-    call_readable(CONTAINER_OF(task, struct tls_sock, again));
+    call_readable(CONTAINER_OF(task, struct tls_sock, read_task));
 }
 
 static void on_readable(struct sock *, void *ctx)
@@ -391,30 +406,31 @@ static void on_readable(struct sock *, void *ctx)
     struct tls_sock *sock = ctx;
     if (sock->stage == STAGE_UP) {
         call_readable(sock);
-    } else if (!sock->is_working && sock->name_check == NULL) {
+    } else if (!sock->is_job_running && sock->name_check == NULL) {
         on_handshake_readable(sock);
     }
 }
 
+/* Flushes `out`, and once that is done or has failed, finishes a shutdown or calls the user's writable handler. */
 static void on_writable(struct sock *inner, void *ctx)
 {
     struct tls_sock *sock = ctx;
     enum err err;
-    if (sock->is_working) {
+    if (sock->is_job_running) {
         return;
     }
-    if (!push_rest(sock, &err) && err == ERR_OK) {
+    if (!flush_out(sock, &err) && err == ERR_OK) {
         return;
     }
     sock_want_write(inner, sock->wants_write);
-    if (sock->is_shutting && err == ERR_OK) {
+    if (sock->is_shutting_down && err == ERR_OK) {
         sock_shutdown(inner);
     } else if (sock->wants_write) {
-        sock->is_calling = true;
+        sock->is_in_callback = true;
         sock->handler->writable(&sock->sock, sock->ctx); /* its next write returns any error */
-        sock->is_calling = false;
+        sock->is_in_callback = false;
         if (sock->inner == NULL) {
-            sock_free(sock);
+            sock_free_unless_busy(sock);
         }
     }
 }
@@ -433,7 +449,7 @@ static struct tls_sock *sock_new(struct tls *tls, struct sock *inner, const char
     list_init(&sock->link);
     list_init(&sock->wait);
     timer_init(&sock->timer, on_timer);
-    task_init(&sock->again, on_again);
+    task_init(&sock->read_task, on_read_task);
     tls->refs++;
     if (tls->unfinished_count == UNFINISHED_MAX) {
         handshake_failed(
@@ -455,11 +471,13 @@ static void net_set_handler(struct sock *base, const struct sock_handler *handle
     sock->handler = handler;
     sock->ctx = ctx;
     if (sock->in.len > 0 || SSL_pending(sock->ssl) > 0) {
-        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->again);
+        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->read_task);
     }
 }
 
-/* Reads no more ciphertext than there is space for plaintext, so that hardly anything is left over. */
+/* Decrypts up to `len` bytes into `data`, and reads the inner socket whenever OpenSSL needs input. *got counts the
+ * bytes, also if an error follows them. It reads no more ciphertext than there is space for plaintext, so that
+ * hardly anything is left over. */
 static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint8_t *data,
                            size_t len, size_t *got)
 {
@@ -468,7 +486,8 @@ static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint
     while (*got < len) {
         size_t part = 0;
         int failure = SSL_ERROR_WANT_READ;
-        /* Even without input, OpenSSL would allocate a record buffer, and then clear and free it. */
+        /* Call OpenSSL only if it has input, or an earlier error to repeat. Otherwise it would allocate, clear and
+         * free a record buffer for nothing. */
         if (sock->feed.len > 0 || SSL_has_pending(sock->ssl) || sock->why.text[0] != 0) {
             int done = SSL_read_ex(sock->ssl, data + *got, len - *got, &part);
             failure = done == 1 ? SSL_ERROR_NONE : SSL_get_error(sock->ssl, 0);
@@ -505,20 +524,21 @@ static enum err net_read(struct sock *base, void *data, size_t len, size_t *n_ou
     if (!tls_host_enter()) {
         return ERR_CLOSED;
     }
-    struct buf held = sock->in; /* came with the end of the handshake, or was left over */
+    struct buf leftover = sock->in; /* came with the end of the handshake, or was left over */
     sock->in = (struct buf){0};
-    sock->feed = buf_slice(&held);
+    sock->feed = buf_slice(&leftover);
     enum err err = read_plain(sock, cipher, data, len, &got);
     tls_host_leave();
     buf_append_slice(&sock->in, sock->feed);
     sock->feed = SLICE_EMPTY;
-    buf_fini(&held);
+    buf_fini(&leftover);
     if (unsent == 0) {
-        push_rest(sock, &write_err); /* This sends an alert; the next call reports a dead socket. */
+        flush_out(sock, &write_err); /* This sends an alert; the next call reports a dead socket. */
     }
     sock->at_eof = err == ERR_EOF;
     if (got > 0 && (err == ERR_EOF || err == ERR_CLOSED)) {
-        /* The caller gets the data first. The peer may never send a FIN that would make it read again. */
+        /* The caller gets the data now, and the end with its next read. Shut down reading to cause that read,
+         * because the peer may never send a FIN. */
         sock_stop_reading(sock->inner);
     }
     *n_out = got;
@@ -565,8 +585,8 @@ static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct bat
     batch->len = 0;
     sock->batch = batch;
     while (is_ok && (len = gather(from, record, BATCH_LEN - *len_out)) > 0) {
-        size_t put = 0;
-        is_ok = SSL_write_ex(sock->ssl, record, len, &put) == 1 && put == len;
+        size_t encrypted = 0;
+        is_ok = SSL_write_ex(sock->ssl, record, len, &encrypted) == 1 && encrypted == len;
         *len_out += len;
     }
     sock->batch = NULL;
@@ -579,12 +599,13 @@ static enum err net_writev(struct sock *base, const struct iov *iov, size_t coun
     struct tls_sock *sock = sock_of(base);
     UNINITIALIZED struct batch batch;
     enum err err;
-    if (!push_rest(sock, &err)) {
+    if (!flush_out(sock, &err)) {
         return err == ERR_OK ? ERR_AGAIN : err;
     }
-    size_t taken = sock->owed;
-    struct cursor from = {.iov = iov, .end = iov + count, .skip = taken};
-    sock->owed = 0;
+    /* `out` is empty now, so the batch that an earlier write left there counts as written, and is skipped. */
+    size_t written = sock->unreported_len;
+    struct cursor from = {.iov = iov, .end = iov + count, .skip = written};
+    sock->unreported_len = 0;
     for (;;) {
         size_t len = 0;
         if (!encrypt_batch(sock, &from, &batch, &len)) {
@@ -594,14 +615,14 @@ static enum err net_writev(struct sock *base, const struct iov *iov, size_t coun
         if (len == 0) {
             break;
         }
-        if (!push(sock, slice_of(batch.data, batch.len), &err)) {
-            sock->owed = len;
+        if (!write_ciphertext(sock, slice_of(batch.data, batch.len), &err)) {
+            sock->unreported_len = len;
             break;
         }
-        taken += len;
+        written += len;
     }
-    *n_out = taken;
-    return err != ERR_OK ? err : taken == 0 ? ERR_AGAIN : ERR_OK;
+    *n_out = written;
+    return err != ERR_OK ? err : written == 0 ? ERR_AGAIN : ERR_OK;
 }
 
 static struct sock *net_wrapped(struct sock *base)
@@ -615,7 +636,7 @@ static void net_want_read(struct sock *base, bool wanted)
     sock->wants_read = wanted;
     sock_want_read(sock->inner, wanted);
     if (wanted && (sock->in.len > 0 || SSL_pending(sock->ssl) > 0)) {
-        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->again);
+        loop_task_add(sock->tls->loop, LOOP_INPUT, &sock->read_task);
     }
 }
 
@@ -636,13 +657,13 @@ static bool send_close_notify(struct tls_sock *sock)
         SSL_shutdown(sock->ssl);
         tls_host_leave();
     }
-    return push_rest(sock, &err);
+    return flush_out(sock, &err);
 }
 
 static void net_shutdown(struct sock *base)
 {
     struct tls_sock *sock = sock_of(base);
-    sock->is_shutting = true;
+    sock->is_shutting_down = true;
     if (send_close_notify(sock)) {
         sock_shutdown(sock->inner);
     }
@@ -666,7 +687,7 @@ static void net_local_addr(const struct sock *base, struct sock_addr *out)
 static void net_close(struct sock *base)
 {
     struct tls_sock *sock = sock_of(base);
-    if (!sock->is_shutting) {
+    if (!sock->is_shutting_down) {
         send_close_notify(sock);
     }
     sock_kill(sock);
@@ -743,10 +764,10 @@ static void on_connected(struct sock *inner, const struct errbuf *why, void *ctx
     dial->sock = sock_new(dial->tls, inner, dial->name);
     dial->sock->dial = dial;
     sock_want_read(inner, false);
-    start_when_current(dial->sock);
+    reload_and_start(dial->sock);
 }
 
-static void net_connect_canceled(struct dial *base)
+static void tls_dial_cancel(struct dial *base)
 {
     struct tls_dial *dial = CONTAINER_OF(base, struct tls_dial, dial);
     net_connect_cancel(&dial->inner);
@@ -790,7 +811,7 @@ static const struct net_ops tls_net_ops = {
     .listener_accept = net_listener_accept,
     .listener_pause = net_listener_pause,
     .listener_addr = net_listener_addr,
-    .connect_cancel = net_connect_canceled,
+    .connect_cancel = tls_dial_cancel,
     .connect_bind = tls_dial_bind,
     .connect_lookup = tls_dial_lookup,
     .set_handler = net_set_handler,

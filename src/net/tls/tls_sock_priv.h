@@ -38,7 +38,7 @@ struct tls_sock {
     struct buf out;           /* for the peer, not yet taken by the socket */
     struct slice feed;        /* during an operation: what OpenSSL reads */
     struct batch *batch;      /* During a write, OpenSSL's output goes here before `out`. */
-    size_t owed;              /* plain bytes whose encrypted form is in `out` */
+    size_t unreported_len;    /* plain bytes whose encrypted form is in `out` */
     struct list link;         /* tls->unfinished */
     uint64_t handshake_bytes; /* its share of tls->unfinished_bytes */
     struct list wait;         /* tls->waiting */
@@ -46,7 +46,7 @@ struct tls_sock {
     struct job job;           /* a step of the handshake */
     enum outcome outcome;     /* the result of the job */
     struct errbuf why;
-    bool is_working;               /* the job runs */
+    bool is_job_running;           /* the job runs */
     struct name_check *name_check; /* of peer.unverified_names; NULL: none is in flight */
     /* One of these two is notified when the handshake ends. */
     struct tls_listener *listener;
@@ -54,12 +54,12 @@ struct tls_sock {
     /* The callbacks of the socket's user. */
     const struct sock_handler *handler;
     void *ctx;
-    struct task again; /* reports buffered input while the inner socket is empty */
+    struct task read_task; /* reports buffered input while the inner socket is empty */
     bool wants_read;
     bool wants_write;
-    bool is_shutting; /* send FIN once `out` is written */
+    bool is_shutting_down; /* send FIN once `out` is written */
     bool at_eof;
-    bool is_calling; /* a callback is running, so freeing is deferred */
+    bool is_in_callback; /* a callback is running, so freeing is deferred */
 };
 
 /* Creates sock->ssl. A client verifies that the server's certificate is for `name`. */

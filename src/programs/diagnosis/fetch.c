@@ -66,7 +66,7 @@ void fetch_start(struct fetch *fetch, struct env *env, const struct surveyor *su
         .response_max = FETCH_LEN_MAX,
         .fields = &gzip,
         .field_count = 1,
-        .keeps = true,
+        .keep_alive = true,
         .total_ns = timeout_ns > 0 ? timeout_ns : 1, /* 0 would be no limit. */
         .done = fetch_on_end,
         .ctx = fetch,

@@ -1,6 +1,7 @@
-/* The empty files carry the names, so that renames, links and listings need no code here. The inode
- * of one identifies its contents, which are opened again through /proc for each caller, because
- * locks and flags belong to an open file description. */
+/* Each hidden file is two real files: an empty placeholder that has the name, and an unlinked file that has the
+ * contents. Renames, links and listings act on the placeholders, and the placeholder's inode identifies the
+ * contents. The contents are opened again through /proc for each caller, because locks and flags belong to an open
+ * file description. */
 #include "env/posix/tools/posix_hidden_disk.h"
 
 #include "base/mem.h"
@@ -20,7 +21,7 @@
 struct hidden_file {
     struct list link;
     uint64_t inode;
-    int name_fd; /* keeps the inode from being reused, and shows when its last name is gone */
+    int placeholder_fd; /* keeps the placeholder's inode from being reused, and shows its link count */
     int contents_fd;
 };
 
@@ -38,7 +39,7 @@ static struct hidden_disk *hidden_of(struct disk *disk)
 }
 
 /* Returns true, with the mutex held, if the path is in the directory. */
-static bool lock_for(struct hidden_disk *hidden, const char *path)
+static bool lock_if_hidden(struct hidden_disk *hidden, const char *path)
 {
     pthread_mutex_lock(&hidden->mutex);
     if (hidden->prefix != NULL && slice_starts(slice_str(path), slice_str(hidden->prefix))) {
@@ -54,19 +55,19 @@ static const char *fd_path(int fd, char out[static FD_PATH_MAX])
     return out;
 }
 
-/* Returns -1 and sets errno on failure. The file is still empty while it has a name. */
+/* Creates a file and unlinks it before anything is written. Returns its descriptor, or -1 with errno set. */
 static int create_unlinked(const char *prefix)
 {
     char *path = mem_printf("%s.XXXXXX", prefix);
     int fd = mkostemp(path, O_CLOEXEC);
-    int reason = errno;
+    int saved_errno = errno;
     if (fd >= 0 && unlink(path) != 0) {
-        reason = errno;
+        saved_errno = errno;
         close(fd);
         fd = -1;
     }
     mem_free(path);
-    errno = reason;
+    errno = saved_errno;
     return fd;
 }
 
@@ -86,8 +87,8 @@ static void release_files(struct hidden_disk *hidden, bool only_unlinked)
     LIST_FOR_EACH (&hidden->files, link) {
         struct hidden_file *file = CONTAINER_OF(link, struct hidden_file, link);
         struct stat info;
-        if (!only_unlinked || fstat(file->name_fd, &info) != 0 || info.st_nlink == 0) {
-            close(file->name_fd);
+        if (!only_unlinked || fstat(file->placeholder_fd, &info) != 0 || info.st_nlink == 0) {
+            close(file->placeholder_fd);
             posix_steps_close(file->contents_fd);
             list_del(&file->link);
             mem_free(file);
@@ -96,41 +97,42 @@ static void release_files(struct hidden_disk *hidden, bool only_unlinked)
 }
 
 /* Sets *fd_out to the contents of an existing name, which are created on first use. */
-static FALLIBLE find_contents(struct hidden_disk *hidden, const char *path, int *fd_out,
-                              struct errbuf *why)
+static FALLIBLE find_or_create_contents(struct hidden_disk *hidden, const char *path, int *fd_out,
+                                        struct errbuf *why)
 {
     struct file_info info;
     TRY(disk_stat(posix_disk(), path, &info, why));
     struct hidden_file *file = find_file(hidden, info.inode);
     if (file == NULL) {
-        int name_fd = open(path, O_PATH | O_CLOEXEC);
-        int contents_fd = name_fd < 0 ? -1 : create_unlinked(hidden->prefix);
+        int placeholder_fd = open(path, O_PATH | O_CLOEXEC);
+        int contents_fd = placeholder_fd < 0 ? -1 : create_unlinked(hidden->prefix);
         if (contents_fd < 0) {
             enum err err = err_from_errno(why, errno, "open", path);
-            if (name_fd >= 0) {
-                close(name_fd);
+            if (placeholder_fd >= 0) {
+                close(placeholder_fd);
             }
             return err;
         }
         file = NEW(struct hidden_file);
         *file = (struct hidden_file){
-            .inode = info.inode, .name_fd = name_fd, .contents_fd = contents_fd};
+            .inode = info.inode, .placeholder_fd = placeholder_fd, .contents_fd = contents_fd};
         list_add_tail(&hidden->files, &file->link);
     }
     *fd_out = file->contents_fd;
     return ERR_OK;
 }
 
+/* Opens the placeholder with the caller's flags, which creates it or fails as usual, and then opens the contents. */
 static FALLIBLE open_contents(struct hidden_disk *hidden, const char *path, unsigned flags,
                               struct file **out, struct errbuf *why)
 {
     const struct disk_ops *real = posix_disk()->ops;
     char contents[FD_PATH_MAX];
-    struct file *name = NULL;
+    struct file *placeholder = NULL;
     int fd = -1;
-    TRY(real->open(&hidden->disk, path, flags, &name, why));
-    file_close(&name);
-    TRY(find_contents(hidden, path, &fd, why));
+    TRY(real->open(&hidden->disk, path, flags, &placeholder, why));
+    file_close(&placeholder);
+    TRY(find_or_create_contents(hidden, path, &fd, why));
     TRY(real->open(&hidden->disk, fd_path(fd, contents),
                    flags & ~(unsigned)(FILE_CREATE | FILE_EXCLUSIVE), out, why));
     mem_free((*out)->path);
@@ -142,7 +144,7 @@ static enum err hidden_open(struct disk *disk, const char *path, unsigned flags,
                             struct errbuf *why)
 {
     struct hidden_disk *hidden = hidden_of(disk);
-    if (!lock_for(hidden, path)) {
+    if (!lock_if_hidden(hidden, path)) {
         return posix_disk()->ops->open(disk, path, flags, out, why);
     }
     enum err err = open_contents(hidden, path, flags, out, why);
@@ -156,7 +158,7 @@ static enum err hidden_stat(struct disk *disk, const char *path, struct file_inf
     struct hidden_disk *hidden = hidden_of(disk);
     char contents[FD_PATH_MAX];
     TRY(disk_stat(posix_disk(), path, out, why));
-    if (!lock_for(hidden, path)) {
+    if (!lock_if_hidden(hidden, path)) {
         return ERR_OK;
     }
     const struct hidden_file *file = find_file(hidden, out->inode);
@@ -167,11 +169,11 @@ static enum err hidden_stat(struct disk *disk, const char *path, struct file_inf
     return err;
 }
 
-/* Frees the space of a file that has lost its last name, which was `path`. */
+/* Frees the contents of files without a name, after `path` was unlinked or replaced. Returns `err` unchanged. */
 static enum err after_removal(struct disk *disk, const char *path, enum err err)
 {
     struct hidden_disk *hidden = hidden_of(disk);
-    if (lock_for(hidden, path)) {
+    if (lock_if_hidden(hidden, path)) {
         release_files(hidden, true);
         pthread_mutex_unlock(&hidden->mutex);
     }
@@ -220,16 +222,17 @@ bool posix_hidden_disk_select(struct disk *disk, const char *directory)
     struct hidden_disk *hidden = hidden_of(disk);
     char contents[FD_PATH_MAX];
     char *prefix = mem_printf("%s/", directory);
+    /* Test that an unlinked file can be reopened through /proc. */
     int probe = create_unlinked(prefix);
-    int again = probe < 0 ? -1 : open(fd_path(probe, contents), O_RDWR | O_CLOEXEC);
+    int reopened = probe < 0 ? -1 : open(fd_path(probe, contents), O_RDWR | O_CLOEXEC);
     if (probe >= 0) {
         close(probe);
     }
-    if (again < 0) {
+    if (reopened < 0) {
         mem_free(prefix);
         return false;
     }
-    close(again);
+    close(reopened);
     pthread_mutex_lock(&hidden->mutex);
     release_files(hidden, false);
     mem_free(hidden->prefix);

@@ -24,9 +24,9 @@ static enum err stream_write(struct file *file, const void *data, size_t len, ui
 {
     int fd = CONTAINER_OF(file, struct stream, file)->fd;
     for (size_t done = 0; done < len;) {
-        ssize_t put = write(fd, (const uint8_t *)data + done, len - done);
-        if (put >= 0) {
-            done += (size_t)put;
+        ssize_t written = write(fd, (const uint8_t *)data + done, len - done);
+        if (written >= 0) {
+            done += (size_t)written;
         } else if (errno == EAGAIN) { /* An inherited descriptor may be nonblocking. */
             poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, -1);
         } else if (errno != EINTR) {
@@ -53,12 +53,14 @@ static void stream_close(struct file *file)
     mem_free(stream);
 }
 
-static bool is_open_at(int fd, const struct stat *target)
+static bool is_same_file(int fd, const struct stat *target)
 {
     struct stat info;
     return fstat(fd, &info) == 0 && info.st_dev == target->st_dev && info.st_ino == target->st_ino;
 }
 
+/* Opens the stream, rejects one that would corrupt the data, and redirects standard output to standard error. *out
+ * may be set even on failure. */
 static FALLIBLE open_stream(const char *path, const struct stat *target, struct file **out,
                             struct errbuf *why)
 {
@@ -70,8 +72,8 @@ static FALLIBLE open_stream(const char *path, const struct stat *target, struct 
                     "it is an open file that is not empty; pass the file's name to replace it");
     }
     /* Standard output cannot be opened again if it is a socket, or a pipe of another user. */
-    int fd = is_open_at(STDOUT_FILENO, target) ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
-                                               : open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+    int fd = is_same_file(STDOUT_FILENO, target) ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
+                                                 : open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
     if (fd < 0) {
         return err_from_errno(why, errno, "open", path);
     }
@@ -83,8 +85,8 @@ static FALLIBLE open_stream(const char *path, const struct stat *target, struct 
                     "it is a terminal, which would alter the data; redirect it, and omit -t from "
                     "kubectl exec, docker exec or ssh");
     }
-    /* Two writers may share /dev/null. */
-    if (!S_ISCHR(target->st_mode) && is_open_at(STDERR_FILENO, target)) {
+    /* Reject a stream that is also standard error, except for a character device such as /dev/null. */
+    if (!S_ISCHR(target->st_mode) && is_same_file(STDERR_FILENO, target)) {
         return errf(why, ERR_INVALID,
                     "it also receives standard error, which would corrupt the data; omit 2>&1");
     }
@@ -120,7 +122,7 @@ FALLIBLE posix_output_open(const char *path, struct posix_output *out, struct er
     struct stat target = {0};
     bool is_dash = strcmp(path, "-") == 0;
     *out = (struct posix_output){0};
-    /* This also applies the kernel's rule against following another user's link in /tmp. */
+    /* stat() also applies the kernel's rule against following another user's link in /tmp. */
     bool exists = (is_dash ? fstat(STDOUT_FILENO, &target) : stat(path, &target)) == 0;
     if (!exists && errno != ENOENT) {
         return err_from_errno(why, errno, "stat", path);
@@ -144,18 +146,18 @@ void posix_output_close(struct posix_output *output)
 
 /* ---- the time limit -------------------------------------------------------------------------- */
 
-static volatile sig_atomic_t late_status;
+static volatile sig_atomic_t timeout_status;
 
-static void exit_late(int)
+static void exit_on_timeout(int)
 {
     static const char text[] = "Error: context deadline exceeded: the output is not being read\n";
     (void)!write(STDERR_FILENO, text, sizeof(text) - 1);
-    _exit(late_status);
+    _exit(timeout_status);
 }
 
 void posix_output_limit_time(unsigned seconds, int status)
 {
-    late_status = status;
+    timeout_status = status;
     alarm(seconds);
-    signal(SIGALRM, seconds > 0 ? exit_late : SIG_DFL);
+    signal(SIGALRM, seconds > 0 ? exit_on_timeout : SIG_DFL);
 }

@@ -1,3 +1,11 @@
+/* The owner and the supervisor talk over a socket pair:
+ *
+ *   supervisor to owner   the errno of starting the program (0: started); at the end, a struct exit_report
+ *   owner to supervisor   a struct deadlines for each extension; end of file means that the owner has exited
+ *
+ * Stopping begins at stop_at, when the owner exits, or when a signal kills the program. The program and all its
+ * descendants then get SIGTERM, and from kill_at on SIGKILL, until none is left. If the program exits normally
+ * before that, its descendants are left running. */
 #include "env/posix/tools/posix_supervisor.h"
 
 #include "base/mem.h"
@@ -26,9 +34,9 @@ struct deadlines {
     mono_ns kill_at;
 };
 
-struct ending {
+struct exit_report {
     int wait_status;
-    int was_stopped;
+    int was_stopped; /* The program was still running when the supervisor sent SIGTERM. */
 };
 
 struct posix_supervisor {
@@ -59,7 +67,8 @@ static long parent_of(long pid)
     return name_end == NULL || strlen(name_end) < 5 ? 0 : strtol(name_end + 4, NULL, 10);
 }
 
-/* `program` is 0 once it has been reaped. Without /proc, only it can be found. */
+/* Sends the signal to `program` and to every other descendant of this process. `program` is 0 once it has been
+ * reaped. Without /proc, no other descendant can be found. */
 static void signal_descendants(pid_t program, int signum)
 {
     DIR *processes = opendir("/proc");
@@ -70,11 +79,13 @@ static void signal_descendants(pid_t program, int signum)
     }
     while (processes != NULL && (entry = readdir(processes)) != NULL) {
         long pid = strtol(entry->d_name, NULL, 10);
+        /* Walk up the parents until this process or init is reached. The program has already been signaled. */
         long ancestor = pid == program ? 0 : pid;
         while (ancestor > 1 && (ancestor = parent_of(ancestor)) != self) {
         }
         if (ancestor == self) {
-            (void)kill((pid_t)pid, signum); /* If it is another user's, its end is awaited. */
+            /* This fails for another user's process, which is then awaited. */
+            (void)kill((pid_t)pid, signum);
         }
     }
     if (processes != NULL) {
@@ -82,7 +93,8 @@ static void signal_descendants(pid_t program, int signum)
     }
 }
 
-/* Returns the program's ID. *error_out is the errno of a failed start, or 0. */
+/* Forks and executes the program, and returns its process ID. *error_out is the errno of a failed start, or 0; the
+ * child sends it through a pipe that a successful exec closes. */
 static pid_t start_program(const char *const *argv, const char *const *environment, int *error_out)
 {
     int ends[2];
@@ -118,7 +130,8 @@ static pid_t start_program(const char *const *argv, const char *const *environme
     return pid;
 }
 
-/* Takes the owner's latest deadlines. Returns false if the owner has ended. */
+/* Reads the owner's latest deadlines. Once stopping has begun, accepts only an earlier kill_at. Returns false if
+ * the owner has exited. */
 static bool receive_deadlines(int socket, bool is_stopping, struct deadlines *deadlines)
 {
     struct deadlines next;
@@ -131,34 +144,39 @@ static bool receive_deadlines(int socket, bool is_stopping, struct deadlines *de
     return len < 0 && errno == EAGAIN;
 }
 
-/* Returns false if no descendant is left. */
-static bool reap(pid_t *program, struct ending *ending)
+/* Reaps all exited children. If the program is among them, stores its status and sets *program to 0. Returns false
+ * if no descendant is left. */
+static bool reap(pid_t *program, struct exit_report *report)
 {
     int status = 0;
     pid_t pid;
     while ((pid = waitpid(-1, &status, WNOHANG)) > 0) {
         if (pid == *program) {
-            ending->wait_status = status;
+            report->wait_status = status;
             *program = 0;
         }
     }
     return pid == 0;
 }
 
-static struct ending supervise(pid_t program, int socket, int children, struct deadlines deadlines)
+/* Enforces the deadlines until the program has exited. `sigchld_fd` is a signalfd for SIGCHLD. */
+static struct exit_report supervise(pid_t program, int socket, int sigchld_fd,
+                                    struct deadlines deadlines)
 {
-    struct pollfd inputs[] = {{.fd = children, .events = POLLIN}, {.fd = socket, .events = POLLIN}};
-    struct ending ending = {0};
+    struct pollfd inputs[] = {{.fd = sigchld_fd, .events = POLLIN},
+                              {.fd = socket, .events = POLLIN}};
+    struct exit_report report = {0};
     struct signalfd_siginfo ignored;
     bool is_stopping = false;
-    /* A program that a signal has ended had no chance to stop its children. */
-    while (reap(&program, &ending) &&
-           (program != 0 || is_stopping || WIFSIGNALED(ending.wait_status))) {
+    /* After the program's exit, continue only to stop its descendants: if stopping has begun, or if a signal killed
+     * it. */
+    while (reap(&program, &report) &&
+           (program != 0 || is_stopping || WIFSIGNALED(report.wait_status))) {
         bool has_owner = receive_deadlines(socket, is_stopping, &deadlines);
         mono_ns now = posix__now();
         if (!is_stopping && (now >= deadlines.stop_at || !has_owner || program == 0)) {
             is_stopping = true;
-            ending.was_stopped = program != 0;
+            report.was_stopped = program != 0;
             signal_descendants(program, SIGTERM);
         }
         mono_ns next = is_stopping ? deadlines.kill_at : deadlines.stop_at;
@@ -167,13 +185,13 @@ static struct ending supervise(pid_t program, int socket, int children, struct d
             signal_descendants(program, SIGKILL);
         }
         (void)poll(inputs, has_owner ? 2 : 1, wait_ms < POLL_MS_MAX ? (int)wait_ms : POLL_MS_MAX);
-        while (read(children, &ignored, sizeof(ignored)) > 0) {
+        while (read(sigchld_fd, &ignored, sizeof(ignored)) > 0) {
         }
     }
-    return ending;
+    return report;
 }
 
-/* All signals are blocked. It sends the errno of the start, and later a struct ending. */
+/* The main function of the supervisor process. All signals are blocked. */
 [[noreturn]] static void run_supervisor(int socket, const char *const *argv,
                                         const char *const *environment, struct deadlines deadlines)
 {
@@ -182,20 +200,20 @@ static struct ending supervise(pid_t program, int socket, int children, struct d
     sigaddset(&child_signal, SIGCHLD);
     (void)signal(SIGCHLD, SIG_DFL);
     (void)prctl(PR_SET_NAME, "lock-supervisor"); /* so that killing the owner by name spares it */
-    int children = signalfd(-1, &child_signal, SFD_NONBLOCK | SFD_CLOEXEC);
-    int error = children < 0 || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 ? errno : 0;
+    int sigchld_fd = signalfd(-1, &child_signal, SFD_NONBLOCK | SFD_CLOEXEC);
+    int error = sigchld_fd < 0 || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 ? errno : 0;
     pid_t program = error == 0 ? start_program(argv, environment, &error) : -1;
     (void)send(socket, &error, sizeof(error), MSG_NOSIGNAL);
     if (error == 0) {
-        /* A copy of a connection would keep it open after the owner has closed it. */
-        for (int fd = STDERR_FILENO + 1; fd < socket || fd < children; fd++) {
-            if (fd != socket && fd != children) {
+        /* Close the inherited descriptors: a copy would keep a connection open after the owner has closed it. */
+        for (int fd = STDERR_FILENO + 1; fd < socket || fd < sigchld_fd; fd++) {
+            if (fd != socket && fd != sigchld_fd) {
                 close(fd);
             }
         }
-        closefrom(MAX(socket, children) + 1);
-        struct ending ending = supervise(program, socket, children, deadlines);
-        (void)send(socket, &ending, sizeof(ending), MSG_NOSIGNAL);
+        closefrom(MAX(socket, sigchld_fd) + 1);
+        struct exit_report report = supervise(program, socket, sigchld_fd, deadlines);
+        (void)send(socket, &report, sizeof(report), MSG_NOSIGNAL);
     }
     _exit(0);
 }
@@ -210,28 +228,29 @@ static void supervisor_on_closed(uv_handle_t *handle)
     mem_free(supervisor);
 }
 
-static void supervisor_on_ending(uv_poll_t *poll, int, int)
+/* Reads the exit report, reaps the supervisor and calls done(). Without a report, the program counts as killed. */
+static void supervisor_on_exit(uv_poll_t *poll, int, int)
 {
     struct posix_supervisor *supervisor = CONTAINER_OF(poll, struct posix_supervisor, poll);
-    struct ending ending = {.wait_status = SIGKILL, .was_stopped = true};
+    struct exit_report report = {.wait_status = SIGKILL, .was_stopped = true};
     posix__awake(supervisor->env);
     /* Deadlines that the supervisor has not read cause one ECONNRESET before its last message. */
-    while (recv(supervisor->socket, &ending, sizeof(ending), 0) < 0 &&
+    while (recv(supervisor->socket, &report, sizeof(report), 0) < 0 &&
            (errno == EINTR || errno == ECONNRESET)) {
     }
-    int own_status = 0;
-    /* The descendants of a killed supervisor have become this process's. */
-    if (waitpid(supervisor->pid, &own_status, 0) > 0 && WIFSIGNALED(own_status)) {
+    int supervisor_status = 0;
+    /* If the supervisor was killed, this process has adopted its descendants: kill and reap them. */
+    if (waitpid(supervisor->pid, &supervisor_status, 0) > 0 && WIFSIGNALED(supervisor_status)) {
         pid_t none = 0;
-        while (reap(&none, &ending)) {
+        while (reap(&none, &report)) {
             signal_descendants(0, SIGKILL);
             posix_sleep_ms(KILL_INTERVAL_MS);
         }
     }
     uv_close((uv_handle_t *)poll, supervisor_on_closed);
-    int wait_status = ending.wait_status;
+    int wait_status = report.wait_status;
     supervisor->done(supervisor->ctx, WIFEXITED(wait_status) ? WEXITSTATUS(wait_status) : 0,
-                     WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : 0, ending.was_stopped);
+                     WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : 0, report.was_stopped);
 }
 
 enum err posix_supervisor_start(struct env *env, const char *const *argv,
@@ -272,7 +291,7 @@ enum err posix_supervisor_start(struct env *env, const char *const *argv,
         mem_free(supervisor);
         return posix__run_error(-error, argv[0], why);
     }
-    int failed = uv_poll_start(&supervisor->poll, UV_READABLE, supervisor_on_ending);
+    int failed = uv_poll_start(&supervisor->poll, UV_READABLE, supervisor_on_exit);
     ASSERT(failed == 0);
     *out = supervisor;
     return ERR_OK;
