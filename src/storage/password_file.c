@@ -8,7 +8,7 @@
 #define PASSWORD_FILE_MAX ((size_t)64 << 10) /* bytes; a larger file is rejected as a mistake */
 #define BCRYPT_HASH_LEN 60
 
-static bool has_outer_blank(struct slice password)
+static bool has_leading_or_trailing_blank(struct slice password)
 {
     /* The last two are the no-break space and the zero-width space, which come with copied text. */
     static const char *const blanks[] = {" ", "\t", "\r", "\xc2\xa0", "\xe2\x80\x8b"};
@@ -23,12 +23,12 @@ static bool has_outer_blank(struct slice password)
     return false;
 }
 
-static void warn_of_hidden_bytes(const struct log *log, const char *path, struct slice password)
+static void warn_if_hard_to_type(const struct log *log, const char *path, struct slice password)
 {
     struct log_field remedy =
         log_str("remedy", "correct the file; if the password is already set, change it with "
                           "etcdctl user passwd or etcdutl reset-root-password");
-    if (has_outer_blank(password)) {
+    if (has_leading_or_trailing_blank(password)) {
         LOG_WARN(log,
                  "the password file has a leading or trailing blank, which is part of the password",
                  log_str("path", path), remedy);
@@ -49,6 +49,7 @@ FALLIBLE password_file_read(struct disk *disk, const struct log *log, const char
         err = errf(why, ERR_INVALID, "%s must contain one line of text: the password, in UTF-8",
                    path);
     }
+    /* Drop a final LF or CRLF. */
     size_t len = text.len;
     len -= len > 0 && text.data[len - 1] == '\n';
     len -= len > 0 && len < text.len && text.data[len - 1] == '\r';
@@ -57,7 +58,7 @@ FALLIBLE password_file_read(struct disk *disk, const struct log *log, const char
     } else if (err == ERR_OK && memchr(text.data, '\n', len) != NULL) {
         err = errf(why, ERR_INVALID, "%s must contain one line of text: the password", path);
     } else if (err == ERR_OK) {
-        warn_of_hidden_bytes(log, path, slice_of(text.data, len));
+        warn_if_hard_to_type(log, path, slice_of(text.data, len));
         *out = arena_strndup(arena, (const char *)text.data, len);
     }
     buf_fini(&text);
@@ -96,6 +97,7 @@ FALLIBLE password_file_load_reset(struct disk *disk, const char *member_dir, str
     struct buf hash = {0};
     enum err err =
         side_file_read(disk, member_dir, SIDE_FILE_ROOT_PASSWORD, PASSWORD_FILE_MAX, &hash, why);
+    /* The file is a hash, optionally followed by a NUL and the hash that it replaces. `text` ends at that NUL. */
     const char *text = buf_cstr(&hash);
     if (err == ERR_OK && (strlen(text) != BCRYPT_HASH_LEN || strncmp(text, "$2", 2) != 0)) {
         err = errf(why, ERR_CORRUPT, "%s/%s does not contain a bcrypt hash", member_dir,

@@ -29,12 +29,13 @@ FALLIBLE side_file_read(struct disk *disk, const char *dir, enum side_file which
     return err;
 }
 
-static FALLIBLE sync_name(struct disk *disk, const char *dir, enum side_file which,
-                          struct errbuf *why)
+static FALLIBLE sync_dir_if_safety_state(struct disk *disk, const char *dir, enum side_file which,
+                                         struct errbuf *why)
 {
     return side_files[which].kind == KIND_SAFETY ? disk_sync_dir(disk, dir, why) : ERR_OK;
 }
 
+/* Writes and syncs NAME.tmp, and renames it over the file. */
 FALLIBLE side_file_fill(struct disk *disk, const char *dir, enum side_file which,
                         side_file_fill_fn *fill, void *ctx, struct errbuf *why)
 {
@@ -51,7 +52,7 @@ FALLIBLE side_file_fill(struct disk *disk, const char *dir, enum side_file which
     }
     mem_free(temporary);
     mem_free(path);
-    return err == ERR_OK ? sync_name(disk, dir, which, why) : err;
+    return err == ERR_OK ? sync_dir_if_safety_state(disk, dir, which, why) : err;
 }
 
 static enum err fill_from_slice(void *ctx, struct file *file, struct errbuf *why)
@@ -73,5 +74,5 @@ FALLIBLE side_file_remove(struct disk *disk, const char *dir, enum side_file whi
     bool exists = disk_exists(disk, path);
     enum err err = exists ? disk_unlink(disk, path, why) : ERR_OK;
     mem_free(path);
-    return exists && err == ERR_OK ? sync_name(disk, dir, which, why) : err;
+    return exists && err == ERR_OK ? sync_dir_if_safety_state(disk, dir, which, why) : err;
 }

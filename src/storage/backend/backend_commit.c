@@ -1,25 +1,33 @@
-/* Commits batches of rows to the database file. Seen from the loop, the backend is in one of three states:
+/* Commits batches of rows to the database file.
  *
- * - Gathering: no commit is in flight. The open batch grows until the interval has passed, it is full, or a commit is
- *   requested.
- * - Committing: the sealed batches are being written, and a new open batch grows. When the commit completes, its
- *   batches leave the pending set and the pinned tree advances in one step, so a read never misses a row or sees it
- *   twice.
- * - Waiting: the last commit failed on a full disk and changed nothing. Its batches stay pending, and are retried later
- *   together with newer ones.
+ * Writes collect in memory, in the open batch. Sealing makes that batch immutable and opens a new one. The rows of
+ * all uncommitted batches are the pending set. A read merges them with the pinned tree, which is a read transaction
+ * on the last committed state. Seen from the loop, the backend is in one of three states:
  *
- * No batch is sealed and no commit starts between backend_begin() and backend_end(); backend_end() serves such
- * requests. */
+ * - Gathering: no commit is in flight. The open batch grows until it is full, or `is_due` is set: the interval has
+ *   passed, or a commit was requested.
+ * - Committing (`is_committing`): the sealed batches are being written, and a new open batch grows. When the commit
+ *   completes, its batches leave the pending set and the pinned tree advances in one step, so a read never misses a
+ *   row or sees it twice.
+ * - Waiting (`is_waiting`): the last commit failed on a full disk and changed nothing. Its batches stay pending, and
+ *   are retried later together with newer ones.
+ *
+ * A commit is commit_prepare() on the loop, commit_run() on the executor, and commit_finish() on the loop. It never
+ * includes an entry after `commit_limit`, because the WAL does not have that entry yet.
+ *
+ * No batch is sealed and no commit starts between backend_begin() and backend_end() (`is_applying`); backend_end()
+ * starts a commit that was requested meanwhile. */
 #include "storage/backend/backend_priv.h"
 
 #include "base/failpoint.h"
 
 /* While the disk is full, each retry seals the new rows, up to this many batches. Rows that a compaction deletes in the
  * same commit then need no space. */
-#define BATCHES_WAITING 100
+#define WAITING_BATCHES_MAX 100
 #define RETRY_MS 1000 /* between attempts to commit on a full disk */
 
-/* The new rows of the last batches of a commit. */
+/* An iterator over the new rows of the last batches of a commit. A very large number of rows is streamed: bolt pulls
+ * them while it writes, instead of holding them all in the transaction's memory. */
 struct row_stream {
     struct batch *const *batch;
     struct batch *const *end;
@@ -43,8 +51,10 @@ static bool row_stream_next(void *ctx, struct slice *key_out, struct slice *valu
     return false;
 }
 
-/* Returns the first of the batches whose rows are streamed, or `count` for none. No later batch may delete their rows. */
-static size_t first_streamed(struct batch *const *batches, size_t count)
+/* Returns the index of the first batch whose rows are streamed, or `count` if there are too few rows to stream.
+ * Streamed rows are written last, so only the first streamed batch may have deletions (`gone`): those of a later
+ * batch could refer to a row that is not written yet. */
+static size_t first_streamed_batch(struct batch *const *batches, size_t count)
 {
     size_t first = count;
     size_t rows = 0;
@@ -64,8 +74,10 @@ static FALLIBLE write_stream(struct row_stream *stream, struct bolt_tx *tx)
     return bolt_append(bucket, row_stream_next, stream);
 }
 
-static FALLIBLE write_rows(const struct batch *batch, bool is_streamed, struct bolt_bucket *bucket,
-                           struct errbuf *why)
+/* Applies the batch to bucket `key`: deletes the rows in `gone`, and puts the new rows unless they are streamed. A
+ * dead row was deleted again within the batch, and is skipped. */
+static FALLIBLE write_key_bucket(const struct batch *batch, bool is_streamed,
+                                 struct bolt_bucket *bucket, struct errbuf *why)
 {
     uint8_t key[TOMBSTONE_LEN];
     for (size_t i = 0; i < batch->gone_count; i++) {
@@ -87,7 +99,7 @@ static FALLIBLE write_rows(const struct batch *batch, bool is_streamed, struct b
     return ERR_OK;
 }
 
-static FALLIBLE write_map(const struct pending_map *map, struct bolt_bucket *bucket)
+static FALLIBLE write_other_bucket(const struct pending_map *map, struct bolt_bucket *bucket)
 {
     for (const struct pending_row *row = map->head[0]; row != NULL; row = row->next[0]) {
         if (!row->is_delete) {
@@ -102,7 +114,7 @@ static FALLIBLE write_map(const struct pending_map *map, struct bolt_bucket *buc
     return ERR_OK;
 }
 
-/* Sets `why` only for an error that bolt_tx_why() does not describe. */
+/* Writes the batch's changes to every bucket. Sets `why` only for an error that bolt_tx_why() does not describe. */
 static FALLIBLE write_batch(const struct batch *batch, bool is_streamed, struct bolt_tx *tx,
                             struct errbuf *why)
 {
@@ -115,14 +127,16 @@ static FALLIBLE write_batch(const struct batch *batch, bool is_streamed, struct 
         TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(i)), &bucket));
         if (is_key) {
             bolt_bucket_set_fill(bucket, BACKEND_FILL_ASCENDING);
-            TRY(write_rows(batch, is_streamed, bucket, why));
+            TRY(write_key_bucket(batch, is_streamed, bucket, why));
         } else {
-            TRY(write_map(&batch->map[i], bucket));
+            TRY(write_other_bucket(&batch->map[i], bucket));
         }
     }
     return ERR_OK;
 }
 
+/* Writes the first `count` selected batches in one transaction. Unless it streams rows, the transaction also moves
+ * pages to shrink the file. */
 static FALLIBLE commit_batches(struct backend *backend, size_t count, struct errbuf *why)
 {
     struct bolt_tx *tx;
@@ -132,10 +146,10 @@ static FALLIBLE commit_batches(struct backend *backend, size_t count, struct err
     enum err err = ERR_OK;
     struct errbuf reason = {""};
     struct batch *const *batches = backend->commit_batch;
-    size_t streamed = first_streamed(batches, count);
+    size_t streamed = first_streamed_batch(batches, count);
     struct row_stream stream = {.batch = batches + streamed, .end = batches + count};
     for (size_t i = 0; i < count; i++) {
-        backend__fetch_gone(tx, batches[i]);
+        backend__fetch_gone(tx, batches[i]); /* prefetches the pages of the rows to delete */
     }
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         err = write_batch(batches[i], i >= streamed, tx, &reason);
@@ -161,6 +175,7 @@ static void commit_run(struct job *job)
     struct backend *backend = CONTAINER_OF(job, struct backend, job);
     struct bolt_stats stats;
     backend->commit_err = ERR_OK;
+    /* Without rows, commit only if shrinking needs a transaction. */
     if (backend->commit_batch_count == 0 && backend__shrink_commits(backend)) {
         backend->commit_err = commit_batches(backend, 0, &backend->commit_why);
     }
@@ -172,6 +187,7 @@ static void commit_run(struct job *job)
         }
     }
     if (backend->commit_err == ERR_OK) {
+        /* Preallocate again the space that the file keeps in reserve for a full disk. */
         backend->commit_err = bolt_restore_reserve(backend->db, &backend->commit_why);
     }
     if (backend->commit_err == ERR_OK) {
@@ -196,6 +212,7 @@ static void call_waiters(struct backend *backend, uint64_t committed)
     }
 }
 
+/* Removes the committed batches from the pending set. */
 static void drop_committed(struct backend *backend)
 {
     backend->commit_ops = 0;
@@ -210,12 +227,15 @@ static void drop_committed(struct backend *backend)
         backend__unref_batch(backend, batch);
     }
     backend->commit_batch_count = 0;
+    /* Having applied entries ahead of the WAL doubles the limit of the pending set, until the set is below half of
+     * the normal limit again. */
     backend->was_ahead = backend->was_ahead && backend->sealed_weight + backend->open->weight >=
                                                    backend->options.pending_bytes_max / 2;
     /* Batches that were left out of this commit are due immediately. */
     backend->is_due = backend->is_due || backend->batch_count > 1;
 }
 
+/* Calls on_space() if the last commit changed the state of the disk: enough space, reserve in use, or full. */
 static void report_space(struct backend *backend)
 {
     enum backend_space space = backend->commit_err == ERR_NOSPACE ? BACKEND_SPACE_OUT
@@ -245,7 +265,7 @@ static void commit_postpone(struct backend *backend)
     }
 }
 
-/* Ends a commit on the loop, after commit_run(). */
+/* Completes a commit on the loop, after commit_run(). Any error other than a full disk is fatal. */
 static void commit_finish(struct backend *backend)
 {
     if (backend->commit_err == ERR_NOSPACE) {
@@ -260,7 +280,7 @@ static void commit_finish(struct backend *backend)
               "replayed at the next start; repair the disk or free space, then restart",
               backend->commit_why.text);
     }
-    /* For the rows that waited. */
+    /* If the disk was full until now, commit the rows that accumulated meanwhile without further delay. */
     backend->is_due = backend->is_due || backend->space == BACKEND_SPACE_OUT;
     if (backend->commit_batch_count > 0 || backend__shrink_commits(backend)) {
         backend__tree_pin(backend);
@@ -289,7 +309,7 @@ static void commit_prepare(struct backend *backend)
 {
     ASSERT(!backend->is_committing);
     ASSERT(!backend->is_applying);
-    if (backend->space != BACKEND_SPACE_OUT || backend->batch_count < BATCHES_WAITING) {
+    if (backend->space != BACKEND_SPACE_OUT || backend->batch_count < WAITING_BATCHES_MAX) {
         backend__seal(backend);
     }
     backend->is_committing = true;
@@ -326,26 +346,30 @@ static bool wants_commit(const struct backend *backend)
     return backend->is_due || !list_empty(&backend->waiters) || is_full(backend);
 }
 
-/* Returns true if the commit must wait for the WAL (commit_limit). The open batch is sealed, because on a member that
- * stays ahead of its WAL, the WAL would never catch up with it. */
-static bool awaits_wal(struct backend *backend)
+/* Returns true, and leaves the commit due, if even the oldest batch has entries that the WAL lacks (commit_limit).
+ * Seals the open batch if it is the only one: on a member that stays ahead of its WAL, the WAL would never catch up
+ * with a batch that keeps growing. */
+static bool defer_until_wal_catches_up(struct backend *backend)
 {
     if (backend->index <= backend->commit_limit) {
         return false;
     }
     backend->is_due = true;
     if (backend->batch_count == 1 && !backend__seal(backend)) {
-        return true; /* A received database has these entries already, but waiters rely on the WAL, too. */
+        /* Nothing is pending: the entries came in a received database. Still defer, because waiters rely on the WAL
+         * having them too. */
+        return true;
     }
     return CONTAINER_OF(backend->batches.next, struct batch, link)->index > backend->commit_limit;
 }
 
+/* Starts a commit if one is wanted, unless the state, a defragmentation step or the WAL makes it wait. */
 void backend__commit_maybe(struct backend *backend)
 {
-    bool is_barred = backend->is_committing || backend->is_applying || backend->is_closing ||
-                     backend->is_waiting;
-    if (is_barred || !wants_commit(backend) || backend__defrag_turn(backend) ||
-        awaits_wal(backend)) {
+    bool is_blocked = backend->is_committing || backend->is_applying || backend->is_closing ||
+                      backend->is_waiting;
+    if (is_blocked || !wants_commit(backend) || backend__defrag_turn(backend) ||
+        defer_until_wal_catches_up(backend)) {
         return;
     }
     commit_prepare(backend);
@@ -353,6 +377,7 @@ void backend__commit_maybe(struct backend *backend)
     executor_submit(backend->executor, &backend->job);
 }
 
+/* Starts the batch interval's timer, unless a commit is already due or scheduled. */
 void backend__commit_later(struct backend *backend)
 {
     if (!backend->is_due && !timer_running(&backend->timer)) {
@@ -365,8 +390,8 @@ static void commit_done(struct job *job)
 {
     struct backend *backend = CONTAINER_OF(job, struct backend, job);
     commit_finish(backend);
-    backend__defrag_turn(backend);
-    backend__defrag_tidy(backend);
+    backend__defrag_turn(backend); /* resumes a defragmentation that waited for this commit */
+    backend__defrag_tidy(backend); /* closes replaced files that no reader uses */
     backend__commit_maybe(backend);
 }
 
@@ -384,11 +409,13 @@ void backend__commit_init(struct backend *backend)
     backend->job = (struct job){.run = commit_run, .done = commit_done};
 }
 
+/* Commits a transaction without rows. */
 FALLIBLE backend__commit_none(struct backend *backend, struct errbuf *why)
 {
     return commit_batches(backend, 0, why);
 }
 
+/* Schedules a commit after a write, and starts it now if the batch is full. */
 void backend__wrote(struct backend *backend)
 {
     backend__commit_later(backend);
@@ -397,6 +424,7 @@ void backend__wrote(struct backend *backend)
     }
 }
 
+/* Returns the sequence number of the newest batch that has changes, or will have when the current entry is applied. */
 uint64_t backend__newest_batch(const struct backend *backend)
 {
     bool is_dirty = backend->open->ops > 0 || backend->is_index_dirty || backend->is_conf_dirty ||
@@ -404,6 +432,7 @@ uint64_t backend__newest_batch(const struct backend *backend)
     return backend->open->sequence - !is_dirty;
 }
 
+/* Returns true if batch `sequence` is in the file, or if the disk is too full to wait for that. */
 bool backend__has_committed(const struct backend *backend, uint64_t sequence)
 {
     const struct batch *oldest = CONTAINER_OF(backend->batches.next, struct batch, link);
@@ -417,6 +446,7 @@ void backend_force_commit(struct backend *backend, backend_done_fn *done, void *
     waiter->done = done;
     waiter->ctx = ctx;
     list_add_tail(&backend->waiters, &waiter->link);
+    /* Without a loop there is no retry timer, so this call retries a commit that found the disk full. */
     backend->is_waiting = backend->is_waiting && backend__has_loop(backend);
     backend__commit_maybe(backend);
 }
@@ -451,6 +481,8 @@ void backend_retry(struct backend *backend)
     backend__commit_maybe(backend);
 }
 
+/* Starts to commit the applied entries that the file lacks. Returns true if the caller should not wait: the file has
+ * them all, the disk is full, or the WAL lacks some. */
 bool backend_flush_entries(struct backend *backend)
 {
     if (backend_committed_index(backend) == backend->index || backend->space == BACKEND_SPACE_OUT ||
@@ -489,6 +521,7 @@ void backend__stop(struct backend *backend)
     ASSERT(!backend->is_committing);
 }
 
+/* Stops the backend, and commits all pending batches on the calling thread, unless the disk is full. */
 void backend__commit_rest(struct backend *backend)
 {
     ASSERT(backend->commit_limit == UINT64_MAX);

@@ -1,9 +1,9 @@
-/* The rows that a compaction deletes may lie anywhere in a large file. Their pages are requested from the disk together,
- * at the start of the commit that needs them. */
+/* Prefetches the pages of the rows that a batch deletes (batch->gone). The rows that a compaction deletes may lie
+ * anywhere in a large file, so their pages are requested from the disk together, at the start of the commit. */
 #include "storage/backend/backend_priv.h"
 #include "storage/bolt/bolt_fetch.h"
 
-#define SMALL_FILE ((uint64_t)64 << 20) /* cheap to read entirely */
+#define SMALL_FILE ((uint64_t)64 << 20) /* up to this size, page faults are cheap enough */
 
 void backend__fetch_gone(struct bolt_tx *tx, const struct batch *batch)
 {

@@ -1,8 +1,12 @@
-/* A read is split into parts, each of which is a job with a read transaction of its own.
+/* Runs a list of row reads on the reader threads.
  *
- * The transactions begin together with the read. A row that the loop could read at that moment and that
- * was not pending is in every committed state since the loop's own, so compaction may delete it while a
- * job still waits for a thread. */
+ * backend_read_start() classifies the list as warm (its rows are in the page cache) or cold (reading will wait for
+ * the disk), and splits it into parts. Each part is a job with a read transaction of its own. The read is done when
+ * its last part is.
+ *
+ * All transactions begin in backend_read_start(), not when a thread takes the job. They therefore contain every
+ * committed row that the loop could read at that moment, even if a compaction deletes the row while the job is
+ * queued. */
 #include "storage/backend/backend_read.h"
 
 #include "base/budget.h"
@@ -20,16 +24,16 @@ enum lane { LANE_URGENT, LANE_WARM, LANE_COLD, LANE_COUNT };
 /* Parts of a read that is expected to wait for the disk. Others are not split, because waking a thread
  * costs the loop as much as several rows. */
 #define COLD_PARTS 16
-/* A part that takes longer than this for each row may have waited for the disk. Lists are then
- * sampled for SLOW_NS. */
+/* A part that takes longer than SLOW_ROW_NS per row, in a list of at least SLOW_ROWS_MIN rows, may have waited for
+ * the disk. For the next SAMPLING_NS, is_likely_cold() then tests one row of each new list. */
 #define SLOW_ROW_NS (100 * NS_PER_US)
 #define SLOW_ROWS_MIN 8
-#define SLOW_NS NS_PER_SEC
+#define SAMPLING_NS NS_PER_SEC
 #define SCAN_BYTES ((size_t)512 << 10)
 
 struct readers {
     struct executor *lanes[LANE_COUNT];
-    mono_ns slow_until;
+    mono_ns sample_until;
 };
 
 struct read_part {
@@ -37,7 +41,7 @@ struct read_part {
     struct backend_read *read;
     struct bolt_tx *tx;
     struct row_read *rows; /* in the read's list */
-    size_t count;          /* 0: the part is the scan */
+    size_t count;          /* 0: the part prefetches the rows from list.scan_from on */
     size_t read_count;     /* fewer if the read was abandoned */
     uint64_t took_ns;
     enum err err;
@@ -74,6 +78,7 @@ void read_list_copy(struct read_list *list, struct backend *backend, const struc
     ASSERT(row->to != NULL);
     ASSERT(row->skip <= row->row_len);
     ASSERT(row->len <= row->row_len - row->skip);
+    /* A committed row is left to the reader threads. An uncommitted one is only in memory, and is copied now. */
     if (!backend__pending_row(backend, row->rev, &pending, &is_found)) {
         list_append(list, backend, row);
         return;
@@ -129,12 +134,13 @@ static void sort_rows(struct row_read *rows, size_t count)
     }
 }
 
+/* Copies the requested bytes of one row, or only prefetches the row if it has no destination. */
 static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const struct row_read *row)
 {
     uint8_t key[TOMBSTONE_LEN];
     size_t len = 0;
     work_count(WORK_ROW_STEPS + row->len / WORK_STEP_BYTES);
-    bolt_walk_expect(walk, row->row_len);
+    bolt_walk_expect(walk, row->row_len); /* a hint of how much to read from the disk */
     enum err err = bolt_walk_copy(walk, revision_encode(row->rev, false, key), row->skip, row->len,
                                   row->to, &len);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
@@ -171,8 +177,9 @@ static FALLIBLE read_rows(struct read_part *part, struct bolt_bucket *bucket)
     return err;
 }
 
-/* History is mostly sequential, so it helps that a page fault reads around its page. */
-static FALLIBLE scan_rows(struct read_part *part, struct bolt_bucket *bucket)
+/* Prefetches the rows from list.scan_from on by touching them in the memory map. Consecutive revisions are mostly
+ * adjacent in the file, so the kernel's read-ahead at each page fault helps. */
+static FALLIBLE prefetch_following_rows(struct read_part *part, struct bolt_bucket *bucket)
 {
     uint8_t key[TOMBSTONE_LEN];
     struct bolt_cursor cursor;
@@ -180,7 +187,8 @@ static FALLIBLE scan_rows(struct read_part *part, struct bolt_bucket *bucket)
     bolt_cursor_init(&cursor, bucket);
     enum err err =
         bolt_cursor_seek(&cursor, revision_encode(part->read->list.scan_from, false, key), &item);
-    /* The loop needs whole leaves, and the one after the last row that it takes. */
+    /* Cover at least 8 rows even if they are large: the loop reads whole leaves, including the one after its last
+     * row. */
     for (size_t bytes = 0, rows = 0; err == ERR_OK && (bytes < SCAN_BYTES || rows < 8); rows++) {
         bolt_touch(item.value);
         bytes += item.key.len + item.value.len;
@@ -203,7 +211,7 @@ static void part_run(struct job *job)
         part->err = errf(&part->why, err, "%s", bolt_tx_why(part->tx));
         return;
     }
-    part->err = part->count == 0 ? scan_rows(part, bucket) : read_rows(part, bucket);
+    part->err = part->count == 0 ? prefetch_following_rows(part, bucket) : read_rows(part, bucket);
     part->took_ns = env_now_mono(env) - began;
 }
 
@@ -219,7 +227,7 @@ static void part_done(struct job *job)
     }
     if (read->list.count >= SLOW_ROWS_MIN && part->count > 0 &&
         part->took_ns > part->count * SLOW_ROW_NS) {
-        read->readers->slow_until = env_now_mono(backend->options.env) + SLOW_NS;
+        read->readers->sample_until = env_now_mono(backend->options.env) + SAMPLING_NS;
         bolt_forget_cached(backend->db); /* Pages that count as cached may have been evicted. */
     }
     backend->reader_rows += part->read_count;
@@ -234,12 +242,13 @@ static void part_done(struct job *job)
     mem_free(read);
 }
 
-/* A part can also be slow because the CPU is busy, so one sampled row must confirm that the list is cold. */
+/* Returns true if a recent part was slow and the middle row of this list is not in the page cache. Slowness alone
+ * proves nothing, because the CPU may have been busy. */
 static bool is_likely_cold(const struct read_list *list)
 {
     struct backend *backend = list->backend;
     struct slice unused;
-    return env_now_mono(backend->options.env) < backend->readers->slow_until &&
+    return env_now_mono(backend->options.env) < backend->readers->sample_until &&
            backend_try_row_near(backend, list->rows[list->count / 2].rev, &unused) == ERR_AGAIN;
 }
 
@@ -255,7 +264,7 @@ struct backend_read *backend_read_start(struct read_list *list, backend_done_fn 
                 env_executor_new(backend->options.env, "reader", threads[i]);
         }
     }
-    backend__expire_cached(backend);
+    backend__expire_cached(backend); /* periodically forgets which pages were in the page cache */
     bool is_cold = list->is_cold || list->count == 0 || is_likely_cold(list);
     enum lane lane = list->is_urgent ? LANE_URGENT : (is_cold ? LANE_COLD : LANE_WARM);
     size_t row_parts = (size_t)MIN(is_cold ? COLD_PARTS : 1, list->count);

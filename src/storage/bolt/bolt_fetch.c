@@ -1,3 +1,5 @@
+/* Walks the B+tree breadth-first with all keys together. At each level the keys are split into runs that share a
+ * child page, and all those pages are requested from the disk before the first of them is read. */
 #include "storage/bolt/bolt_fetch.h"
 
 #include "storage/bolt/bolt_priv.h"
@@ -5,12 +7,12 @@
 /* The maximum of overflow pages to prefetch per leaf. A long value is read only if its row is not deleted. */
 #define OVERFLOW_MAX 16
 
-/* The descent of a run of consecutive keys, keys[first, end), at one level of the tree. */
+/* A run of consecutive keys, keys[first, end), and its step from one branch page down to a child. */
 struct descent {
     size_t first; /* index into the keys */
     size_t end;
-    struct bolt_level level;
-    uint64_t child; /* the child page that holds the keys */
+    struct bolt_level level; /* the branch page, and the child's index in it */
+    uint64_t child;          /* the child page that holds the keys */
     /* The sibling it may merge with: the previous one, or the next for the first child. */
     uint64_t neighbour;
 };
@@ -39,6 +41,8 @@ static FALLIBLE find_height(struct bolt_bucket *bucket, unsigned *out)
     return ERR_OK;
 }
 
+/* Returns the page number of the branch's child at `index`. Pages 0 and 1 are the meta pages, and hwm is the end of
+ * the database. */
 static FALLIBLE child_page(struct bolt_bucket *bucket, struct bolt_level level, uint32_t index,
                            uint64_t *out)
 {
@@ -62,28 +66,30 @@ static FALLIBLE find_child(struct bolt_bucket *bucket, const struct slice *keys,
     uint32_t index = descent->level.index;
     if (index + 1 < descent->level.count) {
         struct bolt_level next = descent->level;
-        struct bolt_elem bound = {0};
+        struct bolt_elem next_child = {0};
         next.index++;
-        TRY(bolt__level_elem(bucket, &next, &bound));
+        TRY(bolt__level_elem(bucket, &next, &next_child));
+        /* Binary search: end the run at the first key that belongs to a later child. */
         for (size_t low = descent->first + 1; low < descent->end;) {
             size_t middle = low + (descent->end - low) / 2;
-            if (slice_cmp(keys[middle], bound.key) < 0) {
+            if (slice_cmp(keys[middle], next_child.key) < 0) {
                 low = middle + 1;
             } else {
                 descent->end = middle;
             }
         }
     }
-    uint32_t other = index > 0 ? index - 1 : descent->level.count > 1;
+    /* The first child's neighbour is child 1, or itself if it is the only one. */
+    uint32_t neighbour_index = index > 0 ? index - 1 : descent->level.count > 1;
     TRY(child_page(bucket, descent->level, index, &descent->child));
-    return child_page(bucket, descent->level, other, &descent->neighbour);
+    return child_page(bucket, descent->level, neighbour_index, &descent->neighbour);
 }
 
 /* Prefetches a leaf's overflow pages. Their number is in its first page, which has been requested already. */
 static void fetch_overflow(const struct bolt_tx *tx, uint64_t pgno)
 {
     const uint8_t *page = tx->view->map->base + (pgno << tx->db->page_shift);
-    uint64_t count = get_le32(page + 12);
+    uint64_t count = get_le32(page + 12); /* the header's overflow count */
     if (count > 0 && count < tx->view->meta.hwm - pgno) {
         fetch_pages(tx, pgno + 1, MIN(count, OVERFLOW_MAX));
     }
@@ -95,21 +101,22 @@ struct descents {
     size_t cap;
 };
 
-/* Adds a descent for each child of `above` that holds some of its keys, and prefetches those pages. */
+/* Adds a descent for each child of `parent` that holds some of its keys, and prefetches those pages. */
 static FALLIBLE add_children(struct bolt_bucket *bucket, const struct slice *keys,
-                             struct descent above, bool is_last, struct descents *descents)
+                             struct descent parent, bool children_are_leaves,
+                             struct descents *descents)
 {
-    while (above.first < above.end) {
-        struct descent descent = above;
+    while (parent.first < parent.end) {
+        struct descent descent = parent;
         TRY(find_child(bucket, keys, &descent));
-        bool follows =
+        bool is_neighbour_requested =
             descents->count > 0 && descents->all[descents->count - 1].child == descent.neighbour;
         fetch_pages(bucket->tx, descent.child, 1);
-        if (is_last && !follows) {
+        if (children_are_leaves && !is_neighbour_requested) {
             fetch_pages(bucket->tx, descent.neighbour, 1);
         }
         *ARRAY_PUSH(descents->all, descents->count, descents->cap) = descent;
-        above.first = descent.end;
+        parent.first = descent.end;
     }
     return ERR_OK;
 }
@@ -119,19 +126,20 @@ static FALLIBLE fetch_descents(struct bolt_bucket *bucket, const struct slice *k
                                unsigned height, struct descents *descents)
 {
     struct descent root = {.end = count};
-    size_t at = 0;
+    size_t next_parent = 0;
     TRY(bolt__level_root(bucket, &root.level));
     TRY(add_children(bucket, keys, root, height == 2, descents));
     for (unsigned depth = 3; depth <= height; depth++) {
-        for (size_t end = descents->count; at < end; at++) {
-            struct descent above = descents->all[at];
-            TRY(bolt__level_child(bucket, &descents->all[at].level, &above.level));
-            TRY(add_children(bucket, keys, above, depth == height, descents));
+        for (size_t end = descents->count; next_parent < end; next_parent++) {
+            struct descent parent = descents->all[next_parent];
+            TRY(bolt__level_child(bucket, &descents->all[next_parent].level, &parent.level));
+            TRY(add_children(bucket, keys, parent, depth == height, descents));
         }
     }
-    for (; at < descents->count; at++) {
-        fetch_overflow(bucket->tx, descents->all[at].child);
-        fetch_overflow(bucket->tx, descents->all[at].neighbour);
+    /* The remaining descents end at leaves. */
+    for (; next_parent < descents->count; next_parent++) {
+        fetch_overflow(bucket->tx, descents->all[next_parent].child);
+        fetch_overflow(bucket->tx, descents->all[next_parent].neighbour);
     }
     return ERR_OK;
 }
@@ -143,7 +151,7 @@ void bolt_fetch(struct bolt_bucket *bucket, const struct slice *keys, size_t cou
     if (bucket->tx->view->map == NULL || find_height(bucket, &height) != ERR_OK || height == 1) {
         return;
     }
-    (void)!fetch_descents(bucket, keys, count, height,
-                          &descents); /* the later read reports any corruption */
+    /* Ignore errors: the later read reports any corruption. */
+    (void)!fetch_descents(bucket, keys, count, height, &descents);
     mem_free(descents.all);
 }

@@ -2,15 +2,18 @@
  *
  * 1. Move: the last pages in use are copied into the lowest free ones. A page has no pointer to its parent, so the
  *    parent is found by looking up the page's first key in each bucket.
- * 2. Lower: once the commit has allocated all its pages, the high-water mark is lowered below the free pages at the
- *    end.
+ * 2. Lower: once the commit has allocated all its pages, the high-water mark (hwm, the end of the database) is
+ *    lowered below the free pages at the end.
  * 3. Truncate: after the next commit, both meta pages have the lower mark. The file is then truncated, unless a reader
  *    holds a state that reaches further.
  *
  * A move is an ordinary copy-on-write change: the old pages stay until no state uses them. So a crash leaves either the
  * old or the new state, and if one meta page is corrupt, the other one's pages are still inside the file.
  *
- * Pages move only toward the front, so the process terminates. */
+ * Pages move only toward the front, so the process terminates.
+ *
+ * As in bbolt, a node is a page that the transaction has loaded into memory. Loading frees the page, and the commit
+ * writes the node to a new one. A freed page is pending, and cannot be reused, until no reader needs it. */
 #include "storage/bolt/bolt_priv.h"
 
 #include <inttypes.h>
@@ -18,15 +21,15 @@
 /* The search stops after this many pages at the end that cannot be moved because no free run is long enough. Moving the
  * pages before them may free such a run. */
 #define SKIPS_MAX 16
-#define NODES_ABOVE 4 /* typical ancestors of a page, which also need new pages */
+#define ANCESTOR_PAGES 4 /* typical ancestors of a page, which also need new pages */
 /* The maximum of bytes per truncation, which blocks the page faults of readers. */
-#define CUT_MAX ((uint64_t)64 << 20)
+#define TRUNCATE_BYTES_MAX ((uint64_t)64 << 20)
 
 struct mover {
     struct bolt_tx *tx;
     struct bolt_bucket *bucket; /* of the last page found; tried first for the next */
-    uint64_t taken_end;         /* the end of the pages that moves have allocated */
-    uint64_t freed_before;      /* pending pages before the first move */
+    uint64_t destinations_end;  /* the end of the pages that moves have allocated */
+    uint64_t pending_at_start;  /* pending pages before the first move */
     uint8_t *bytes;             /* a copy of the current page */
     size_t cap;
     struct slice key; /* its first key; empty if it has none */
@@ -47,17 +50,17 @@ static FALLIBLE read_bytes(struct mover *mover, uint64_t pgno, size_t len)
     return err == ERR_OK ? ERR_OK : bolt__tx_error(tx, err, "%s", why.text);
 }
 
-/* Reads the page at `pgno` if its header looks like that of a page that ends at `last`. It may still be part of a long
- * value that resembles a header; only a lookup in the tree proves it. */
-static FALLIBLE page_guess(struct mover *mover, uint64_t pgno, uint64_t last, struct bolt_page *out,
-                           bool *is_page_out)
+/* Reads the page at `pgno` and its first key, if its header looks like that of a page that ends at `last`. The bytes
+ * may still be part of a long value that resembles a header; only a lookup in the tree proves that they are a page. */
+static FALLIBLE read_candidate_page(struct mover *mover, uint64_t pgno, uint64_t last,
+                                    struct bolt_page *out, bool *is_page_out)
 {
     const struct bolt *db = mover->tx->db;
     const char *problem = NULL;
     *is_page_out = false;
     TRY(read_bytes(mover, pgno, PAGE_HEADER_LEN));
     uint64_t id = get_le64(mover->bytes);
-    uint64_t count = (uint64_t)get_le32(mover->bytes + 12) + 1;
+    uint64_t count = (uint64_t)get_le32(mover->bytes + 12) + 1; /* overflow pages, and the first */
     if (id != pgno || pgno + count != last + 1 || count << db->page_shift > BOLT_MOVE_BYTES) {
         return ERR_OK;
     }
@@ -69,14 +72,15 @@ static FALLIBLE page_guess(struct mover *mover, uint64_t pgno, uint64_t last, st
     return ERR_OK;
 }
 
-/* Whether `key` leads to page `pgno` in the tree of `bucket`. */
-static FALLIBLE leads_to(struct bolt_bucket *bucket, struct slice key, uint64_t pgno,
-                         bool *is_there_out)
+/* Looks up `key` in `bucket`, and reports whether the path includes page `pgno`. A child that is loaded as a node
+ * does not count, because it no longer occupies its page. */
+static FALLIBLE find_page_by_key(struct bolt_bucket *bucket, struct slice key, uint64_t pgno,
+                                 bool *is_found_out)
 {
     struct bolt_level level;
     bool exact = false;
-    *is_there_out = bucket->node == NULL && bucket->root == pgno;
-    if (*is_there_out) {
+    *is_found_out = bucket->node == NULL && bucket->root == pgno;
+    if (*is_found_out) {
         return ERR_OK;
     }
     TRY(bolt__level_root(bucket, &level));
@@ -85,8 +89,8 @@ static FALLIBLE leads_to(struct bolt_bucket *bucket, struct slice key, uint64_t 
         TRY(bolt__level_search(bucket, &level, key, &exact));
         TRY(bolt__level_elem(bucket, &level, &elem));
         bool is_in_memory = level.node != NULL && level.node->inodes[level.index].child != NULL;
-        *is_there_out = !is_in_memory && elem.pgno == pgno;
-        if (*is_there_out) {
+        *is_found_out = !is_in_memory && elem.pgno == pgno;
+        if (*is_found_out) {
             return ERR_OK;
         }
         TRY(bolt__level_child(bucket, &level, &level));
@@ -94,36 +98,38 @@ static FALLIBLE leads_to(struct bolt_bucket *bucket, struct slice key, uint64_t 
     return ERR_OK;
 }
 
-/* Finds the bucket whose tree contains the page. *out is NULL if there is none. */
+/* Finds the bucket whose tree contains the page, or sets *out to NULL. It tries the bucket of the previous page,
+ * then the root bucket, then each top-level bucket. */
 static FALLIBLE bucket_find(struct mover *mover, uint64_t pgno, struct bolt_bucket **out)
 {
     struct bolt_bucket *root = mover->tx->root;
     struct slice key = mover->key;
     struct bolt_cursor cursor;
     struct bolt_item item;
-    bool is_there = false;
+    bool is_found = false;
     *out = NULL;
     if (mover->bucket != NULL) {
-        TRY(leads_to(mover->bucket, key, pgno, &is_there));
+        TRY(find_page_by_key(mover->bucket, key, pgno, &is_found));
     }
-    if (!is_there) {
+    if (!is_found) {
         mover->bucket = root;
-        TRY(leads_to(root, key, pgno, &is_there));
+        TRY(find_page_by_key(root, key, pgno, &is_found));
     }
     bolt_cursor_init(&cursor, root);
-    enum err err = is_there ? ERR_NOT_FOUND : bolt_cursor_first(&cursor, &item);
-    for (; err == ERR_OK && !is_there; err = bolt_cursor_next(&cursor, &item)) {
+    /* ERR_NOT_FOUND is the cursor's end, and here skips the loop. */
+    enum err err = is_found ? ERR_NOT_FOUND : bolt_cursor_first(&cursor, &item);
+    for (; err == ERR_OK && !is_found; err = bolt_cursor_next(&cursor, &item)) {
         if (item.is_bucket) {
             TRY(bolt_bucket(root, item.key, &mover->bucket));
-            TRY(leads_to(mover->bucket, key, pgno, &is_there));
+            TRY(find_page_by_key(mover->bucket, key, pgno, &is_found));
         }
     }
-    *out = is_there ? mover->bucket : NULL;
+    *out = is_found ? mover->bucket : NULL;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* Finds the page in use that ends at `last`, and reads it into mover->bytes. *out is its bucket, or NULL if it is not
- * found. */
+/* Finds the page in use that ends at `last`, and reads it into mover->bytes. `last` may be an overflow page, so the
+ * search goes backward to the header. *out is the page's bucket, or NULL if it is not found. */
 static FALLIBLE page_find(struct mover *mover, uint64_t last, struct bolt_page *page,
                           uint64_t *pgno_out, struct bolt_bucket **out)
 {
@@ -135,7 +141,7 @@ static FALLIBLE page_find(struct mover *mover, uint64_t last, struct bolt_page *
         if (bolt__free_has(&db->free, pgno)) {
             return ERR_OK;
         }
-        TRY(page_guess(mover, pgno, last, page, &is_page));
+        TRY(read_candidate_page(mover, pgno, last, page, &is_page));
         if (is_page) {
             TRY(bucket_find(mover, pgno, out));
         }
@@ -169,7 +175,8 @@ static FALLIBLE parent_load(struct bolt_bucket *bucket, struct slice key, uint64
     return bolt__tx_page_error(bucket->tx, pgno, "is in a tree with keys out of order");
 }
 
-/* The page gets a new checksum, so the copy that it is computed from is verified first. */
+/* Copies a page to page number `to` in the transaction. The source is verified first, because the copy gets a new
+ * checksum, which would hide corruption. */
 static FALLIBLE page_copy(struct mover *mover, const struct bolt_page *page, uint64_t from,
                           uint64_t to)
 {
@@ -181,27 +188,27 @@ static FALLIBLE page_copy(struct mover *mover, const struct bolt_page *page, uin
         return bolt__tx_page_error(tx, from, problem);
     }
     uint8_t *bytes = bolt__page_buffer(tx, to, page->len >> tx->db->page_shift);
-    tx->moved_count = tx->dirty_count;
+    tx->moved_count = tx->dirty_count; /* All dirty pages so far are moved ones. */
     memcpy(bytes, page->data, page->len);
-    put_le64(bytes, to);
+    put_le64(bytes, to); /* the page number in the header */
     if (checksum == CHECKSUM_GOOD) {
         bolt__checksum_put(bytes, page->len, tx->meta.txid);
     }
     return ERR_OK;
 }
 
-static uint64_t freed(const struct mover *mover)
+static uint64_t pages_freed(const struct mover *mover)
 {
-    return mover->tx->db->free.pending_count - mover->freed_before;
+    return mover->tx->db->free.pending_count - mover->pending_at_start;
 }
 
-/* Returns true if enough pages before `pgno` are free. Each loaded node needs a page at the commit, which must not lie
- * after the moved pages. The pending pages count those nodes. They also count pages that wait for a reader, and while
- * those are many, moving more would reclaim nothing. */
-static bool has_room(const struct mover *mover, uint64_t count, uint64_t pgno)
+/* Returns true if enough pages before `pgno` are free for `count` moved pages and for all loaded nodes, which must
+ * not land after the moved pages at the commit. pending_count includes one page per loaded node. It also includes
+ * pages that wait for a reader; while those are many, moving more would reclaim nothing. */
+static bool has_free_pages_before(const struct mover *mover, uint64_t count, uint64_t pgno)
 {
-    uint64_t room = bolt__free_count_below(&mover->tx->db->free, pgno);
-    return room > mover->tx->db->free.pending_count + count + NODES_ABOVE;
+    uint64_t free_pages = bolt__free_count_below(&mover->tx->db->free, pgno);
+    return free_pages > mover->tx->db->free.pending_count + count + ANCESTOR_PAGES;
 }
 
 /* Moves a branch or a root by loading it as a node, which the commit then places. Its children are likely to be moved
@@ -229,6 +236,7 @@ static FALLIBLE leaf_move(struct mover *mover, struct bolt_bucket *bucket,
     return bolt__page_free(mover->tx, from, page->len);
 }
 
+/* Moves one page toward the front if there is space. A branch or root with overflow pages stays where it is. */
 static FALLIBLE page_move(struct mover *mover, struct bolt_bucket *bucket,
                           const struct bolt_page *page, uint64_t pgno, bool *has_moved_out)
 {
@@ -237,7 +245,7 @@ static FALLIBLE page_move(struct mover *mover, struct bolt_bucket *bucket,
     bool is_root = bucket->node == NULL && bucket->root == pgno;
     uint64_t to;
     *has_moved_out = false;
-    if (!has_room(mover, count, pgno)) {
+    if (!has_free_pages_before(mover, count, pgno)) {
         return ERR_OK;
     }
     if (is_root || !page->is_leaf) {
@@ -248,22 +256,24 @@ static FALLIBLE page_move(struct mover *mover, struct bolt_bucket *bucket,
         return ERR_OK;
     }
     *has_moved_out = true;
-    mover->taken_end = MAX(to + count, mover->taken_end);
+    mover->destinations_end = MAX(to + count, mover->destinations_end);
     return leaf_move(mover, bucket, page, pgno, to);
 }
 
+/* Moves pages, from the last one backward, until `budget` pages are freed or the search reaches the meta pages or
+ * the destinations of its own moves. */
 static FALLIBLE move_pages(struct mover *mover, uint64_t budget, uint64_t *moved_out)
 {
     const struct bolt_free *free = &mover->tx->db->free;
     uint64_t end = mover->tx->meta.hwm;
     unsigned skips = 0;
-    while (freed(mover) < budget && skips < SKIPS_MAX) {
+    while (pages_freed(mover) < budget && skips < SKIPS_MAX) {
         uint64_t last = bolt__free_used_below(free, end);
         struct bolt_bucket *bucket = NULL;
         struct bolt_page page = {0};
         uint64_t pgno = last;
         bool has_moved = false;
-        if (last < 2 || last < mover->taken_end) {
+        if (last < 2 || last < mover->destinations_end) {
             return ERR_OK;
         }
         TRY(page_find(mover, last, &page, &pgno, &bucket));
@@ -279,7 +289,7 @@ static FALLIBLE move_pages(struct mover *mover, uint64_t budget, uint64_t *moved
 
 FALLIBLE bolt_move_pages(struct bolt_tx *tx, uint64_t budget, uint64_t *moved_out)
 {
-    struct mover mover = {.tx = tx, .freed_before = tx->db->free.pending_count};
+    struct mover mover = {.tx = tx, .pending_at_start = tx->db->free.pending_count};
     ASSERT(tx->is_writable);
     ASSERT(tx->dirty_count == 0);
     *moved_out = 0;
@@ -289,6 +299,7 @@ FALLIBLE bolt_move_pages(struct bolt_tx *tx, uint64_t budget, uint64_t *moved_ou
     return err;
 }
 
+/* Step 2: removes the free pages at the end from the database and from its freelist. */
 void bolt__hwm_lower(struct bolt_tx *tx)
 {
     if (tx->is_shrinking) {
@@ -300,8 +311,9 @@ void bolt__hwm_lower(struct bolt_tx *tx)
 
 /* ---- the end of the file --------------------------------------------------------------------- */
 
-/* The first page that neither a meta page nor a reader can refer to. */
-static uint64_t reached_end(struct bolt *db)
+/* Returns the first page that neither a meta page nor a reader can refer to. A view is a committed state that is
+ * current or has a reader. */
+static uint64_t referenced_end(struct bolt *db)
 {
     uint64_t end = MAX(db->meta_hwm[0], db->meta_hwm[1]);
     bolt__views_reclaim(db);
@@ -312,9 +324,9 @@ static uint64_t reached_end(struct bolt *db)
     return end;
 }
 
-/* Returns the bytes that can be truncated if no page from `end` on is needed. It is 0 if they are less than one growth
- * step. */
-static uint64_t surplus_after(const struct bolt *db, uint64_t end)
+/* Returns the bytes that can be truncated if no page from `end` on is needed. The file keeps its reserve for a full
+ * disk and one growth step. The result is 0 if it would be less than a growth step. */
+static uint64_t truncatable_bytes(const struct bolt *db, uint64_t end)
 {
     if (end >= db->file_size >> db->page_shift) {
         return 0;
@@ -326,18 +338,18 @@ static uint64_t surplus_after(const struct bolt *db, uint64_t end)
 
 uint64_t bolt__surplus(const struct bolt *db)
 {
-    return surplus_after(db, atomic_load(&db->current)->meta.hwm);
+    return truncatable_bytes(db, atomic_load(&db->current)->meta.hwm);
 }
 
 FALLIBLE bolt_truncate(struct bolt *db, bool *is_shorter_out, struct errbuf *why)
 {
     ASSERT(db->writer == NULL);
     *is_shorter_out = false;
-    uint64_t surplus = surplus_after(db, reached_end(db));
-    if (db->is_broken || surplus == 0) {
+    uint64_t truncatable = truncatable_bytes(db, referenced_end(db));
+    if (db->is_broken || truncatable == 0) {
         return ERR_OK;
     }
-    uint64_t size = db->file_size - MIN(surplus, CUT_MAX);
+    uint64_t size = db->file_size - MIN(truncatable, TRUNCATE_BYTES_MAX);
     enum err err = file_truncate(db->file, size, why);
     if (err == ERR_NOSPACE) {
         return ERR_OK; /* some file systems need space to truncate */

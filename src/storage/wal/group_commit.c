@@ -1,23 +1,29 @@
+/* A client "returns" when its next entry arrives after the sync of its previous one. After a sync of N entries:
+ *
+ * 1. group_commit_synced() expects 7/8 of N to return, and opens a waiting window if clients usually return quickly.
+ * 2. group_commit_arrived() counts arrivals. When enough have arrived, the elapsed time is a sample of the return
+ *    time.
+ * 3. group_commit_wait() delays the next sync until the expected entries are queued or the window closes. */
 #include "storage/wal/group_commit.h"
 
 /* Below this sync time, waiting does not pay: the timer's wakeup costs as much as an extra sync. */
 #define SYNC_MIN_NS (50 * NS_PER_US)
 #define WINDOW_MAX_NS (2 * NS_PER_MS)
-#define RETURN_FIRST_NS (100 * NS_PER_US)
+#define RETURN_INITIAL_NS (100 * NS_PER_US)
 #define RETURN_MIN_NS NS_PER_US
 #define RETURN_MAX_NS (4 * NS_PER_MS)
 
 void group_commit_init(struct group_commit *group)
 {
-    *group = (struct group_commit){.return_ns = RETURN_FIRST_NS};
+    *group = (struct group_commit){.return_ns = RETURN_INITIAL_NS};
 }
 
 /* Moves the estimate toward the sample by a step that does not depend on the sample's size. It thus tracks the median,
  * and one slow client cannot skew it. */
-static void sample_return(struct group_commit *group, uint64_t seen_ns)
+static void update_return_estimate(struct group_commit *group, uint64_t sample_ns)
 {
     uint64_t step = group->return_ns / 8;
-    if (seen_ns > group->return_ns) {
+    if (sample_ns > group->return_ns) {
         group->return_ns += group->return_ns < RETURN_MAX_NS ? step : 0;
     } else {
         group->return_ns -= group->return_ns > RETURN_MIN_NS ? step : 0;
@@ -32,6 +38,7 @@ static bool is_worth_waiting(const struct group_commit *group)
            group->return_ns <= WINDOW_MAX_NS / 2;
 }
 
+/* Returns the maximum wait: twice the usual return time, but at most 3/4 of a sync. */
 static uint64_t window_ns(const struct group_commit *group)
 {
     uint64_t limit_ns = group->sync_ns / 4 * 3;
@@ -42,7 +49,8 @@ void group_commit_synced(struct group_commit *group, mono_ns now, uint64_t sync_
                          size_t queued)
 {
     if (group->awaited > 0) {
-        sample_return(group, UINT64_MAX);
+        /* The clients of the previous sync have still not returned: count that as a very slow return. */
+        update_return_estimate(group, UINT64_MAX);
     }
     group->sync_ns = group->sync_ns == 0 ? sync_ns : (group->sync_ns * 7 + sync_ns) / 8;
     group->synced_at = now;
@@ -61,7 +69,7 @@ void group_commit_arrived(struct group_commit *group, mono_ns now, size_t count)
         return;
     }
     group->awaited = 0;
-    sample_return(group, now - group->synced_at);
+    update_return_estimate(group, now - group->synced_at);
 }
 
 mono_ns group_commit_wait(const struct group_commit *group, mono_ns now, size_t queued)

@@ -132,7 +132,7 @@ FALLIBLE wal__make_segment(struct disk *disk, const char *path, uint64_t bytes, 
 
 /* wal_open.c: reads the WAL from `start_at` into `contents`, truncates a torn tail, and positions `tail` for the next
  * record. After an error, the segments opened so far are in wal->segments. */
-FALLIBLE wal__open_log(struct wal *wal, struct wal_position start_at, raft_index least_index,
+FALLIBLE wal__open_log(struct wal *wal, struct wal_position start_at, raft_index last_index_min,
                        struct wal_contents *contents, struct errbuf *why);
 
 #endif

@@ -1,5 +1,9 @@
-/* The work of the WAL's executor: it encodes, writes and syncs a batch, and cuts to the next segment when one is full.
- * The invariants are in wal.c. */
+/* The job that runs on the WAL's thread, wal__run(). It encodes a batch of writes into tail->out, writes that buffer
+ * to the last segment (the tail), and syncs once. The invariants are in wal.c.
+ *
+ * The tail is preallocated up to tail->room, and no write goes beyond that, so a full disk shows before a record is
+ * written. As in upstream etcd, to "cut" is to finish a full segment and start the next. The file for the next
+ * segment, the spare, is normally preallocated in the background. A failed write or sync is fatal. */
 #include "storage/wal/wal_log.h"
 
 #include "base/failpoint.h"
@@ -9,19 +13,20 @@
 
 /* The step by which a segment grows beyond its preallocated size, if the disk has space. */
 #define GROW_BYTES ((uint64_t)256 << 10)
-/* While the disk is full, a new segment is attempted at this interval, not at every save. */
+/* While the disk is full, a new segment is attempted at this interval, not at every write. */
 #define RETRY_NS NS_PER_SEC
 #define BLOCK_BYTES ((uint64_t)4096)
-/* A journal commit takes three blocks or more, so zeros pay for batches well below that. */
+/* zero_ahead() writes ZEROED_BLOCKS after SMALL_SYNCS_MIN consecutive syncs of at most SMALL_SYNC_BYTES. A commit of
+ * the file system's journal takes three blocks or more, so avoiding it pays only for batches well below that. */
 #define SMALL_SYNC_BYTES BLOCK_BYTES
 #define SMALL_SYNCS_MIN 16
 #define ZEROED_BLOCKS 32 /* 1 ms at 125 MB/s */
 /* Only a restart reads the WAL. After a batch of this size its synced pages leave the page cache, so that the
  * kernel reuses them for the next batch instead of providing fresh ones. Lighter loads would save less than the
  * system call costs, and keep the faster restart. */
-#define RELEASE_BYTES_MIN ((uint64_t)64 << 10)
+#define UNCACHE_BYTES_MIN ((uint64_t)64 << 10)
 
-[[noreturn]] static void die(const struct wal *wal, const struct errbuf *why)
+[[noreturn]] static void exit_on_io_error(const struct wal *wal, const struct errbuf *why)
 {
     bool is_denied = strstr(why->text, "permission denied") != NULL;
     fatal("write-ahead log %s: %s: writes are no longer durable; %s, and restart the member",
@@ -38,7 +43,7 @@ void wal__flush(struct wal *wal)
     ASSERT(tail->offset + tail->out.len <= tail->room);
     mono_ns begun = env_now_mono(wal->env);
     if (file_pwrite(tail->file, tail->out.data, tail->out.len, tail->offset, &why) != ERR_OK) {
-        die(wal, &why);
+        exit_on_io_error(wal, &why);
     }
     wal->job.write_ns += env_now_mono(wal->env) - begun;
     tail->offset += tail->out.len;
@@ -47,9 +52,9 @@ void wal__flush(struct wal *wal)
     buf_reset(&tail->out);
 }
 
-/* fdatasync suffices, because the segment's name, blocks and size became durable when it was created. It also covers
- * the "written" state of preallocated blocks, which ext4 and XFS record separately, since the data would otherwise read
- * as zeros. */
+/* Syncs the tail if it has unsynced writes. fdatasync suffices, because the segment's name, blocks and size became
+ * durable when it was created. It also covers the "written" state of preallocated blocks, which ext4 and XFS record
+ * separately, since the data would otherwise read as zeros. */
 void wal__sync_tail(struct wal *wal)
 {
     struct errbuf why;
@@ -63,7 +68,7 @@ void wal__sync_tail(struct wal *wal)
             err = file_sync_data(wal->tail.file, &why);
         }
         if (err != ERR_OK) {
-            die(wal, &why);
+            exit_on_io_error(wal, &why);
         }
         wal->job.sync_ns += env_now_mono(wal->env) - begun;
         wal->job.sync_count++;
@@ -102,20 +107,22 @@ FALLIBLE wal__make_segment(struct disk *disk, const char *path, uint64_t bytes, 
     return ERR_OK;
 }
 
-/* Releases preallocated space after the tail, and then the spare segment, for wal_give_back(). The tail later grows as
- * it does on any full disk. */
+/* Returns about job.release_bytes to the file system, for wal_give_back(). It first shortens the tail's unused
+ * space, down to `room_min`, and deletes the spare if that is not enough. The tail later grows as it does on any
+ * full disk. */
 static void release_preallocated(struct wal *wal)
 {
     struct wal__open_tail *tail = &wal->tail;
-    uint64_t wanted = wal->job.release_bytes;
+    uint64_t to_release = wal->job.release_bytes;
     uint64_t room_min = tail->offset + wal->segment_bytes / WAL_KEPT_PART;
-    uint64_t room =
-        wanted < tail->room && tail->room - wanted > room_min ? tail->room - wanted : room_min;
+    uint64_t room = to_release < tail->room && tail->room - to_release > room_min
+                        ? tail->room - to_release
+                        : room_min;
     if (room < tail->room && file_truncate(tail->file, room, NULL) == ERR_OK) {
-        wanted -= tail->room - room;
+        to_release -= tail->room - room;
         tail->room = room;
     }
-    if (wanted > 0 && wal->job.spare != NULL) {
+    if (to_release > 0 && wal->job.spare != NULL) {
         delete_preallocated(wal->env->disk, &wal->job.spare);
     }
     wal->job.is_short = wal->job.spare == NULL;
@@ -139,9 +146,9 @@ static struct file *take_spare(struct wal *wal)
         return NULL;
     }
     if (err != ERR_OK) {
-        die(wal, &why);
+        exit_on_io_error(wal, &why);
     }
-    wal->job.unprepared_count++;
+    wal->job.unprepared_count++; /* counts cuts for which no spare was ready */
     return file;
 }
 
@@ -199,10 +206,10 @@ static bool cut(struct wal *wal)
     }
     wal__flush(wal);
     if (finish_segment(wal, &why) != ERR_OK) {
-        die(wal, &why);
+        exit_on_io_error(wal, &why);
     }
     if (begin_segment(wal, file, next, &why) != ERR_OK) {
-        die(wal, &why);
+        exit_on_io_error(wal, &why);
     }
     struct wal_job *job = &wal->job;
     job->cuts = mem_realloc(job->cuts, (job->cut_count + 1) * sizeof(job->cuts[0]));
@@ -210,9 +217,10 @@ static bool cut(struct wal *wal)
     return true;
 }
 
-/* Ensures that `need` more bytes can be written. A segment is cut after the save that fills it, so its last save may
- * exceed the preallocated size, and the file then grows. If it cannot, the segment is cut in the middle of the save. */
-static void make_room(struct wal *wal, size_t need)
+/* Ensures that `need` more bytes can be written. A segment is cut only after the write that fills it, so that write
+ * may exceed the preallocated size. The remedies, in order: grow the file by an extra GROW_BYTES, grow it by exactly
+ * what is needed, cut in the middle of the write, or exit. */
+static void ensure_allocated(struct wal *wal, size_t need)
 {
     struct wal__open_tail *tail = &wal->tail;
     uint64_t end = tail->offset + tail->out.len + need;
@@ -227,11 +235,11 @@ static void make_room(struct wal *wal, size_t need)
         err = file_preallocate(tail->file, room, &why);
     }
     if (err == ERR_NOSPACE && need < wal->segment_bytes / 2 && cut(wal)) {
-        make_room(wal, need); /* The new segment may be a short one. */
+        ensure_allocated(wal, need); /* The new segment may be a short one. */
         return;
     }
     if (err != ERR_OK) {
-        die(wal, &why);
+        exit_on_io_error(wal, &why);
     }
     tail->room = room;
 }
@@ -240,18 +248,18 @@ void wal__write_state(struct wal *wal, const struct raft_hard_state *state)
 {
     struct wal__open_tail *tail = &wal->tail;
     if (state->term != 0 || state->vote != 0 || state->commit != 0) {
-        make_room(wal, WAL_RECORD_BYTES_SMALL);
+        ensure_allocated(wal, WAL_RECORD_BYTES_SMALL);
         wal__put_state(&tail->out, &tail->crc, state);
         tail->state = *state;
     }
 }
 
-static void put_entries(struct wal *wal, const struct wal_write *write)
+static void encode_entries(struct wal *wal, const struct wal_write *write)
 {
     struct wal__open_tail *tail = &wal->tail;
     for (size_t i = 0; i < write->entry_count; i++) {
         const struct raft_payload *payload = write->entries[i].payload;
-        make_room(wal, WAL_RECORD_BYTES_SMALL + (payload == NULL ? 0 : payload->len));
+        ensure_allocated(wal, WAL_RECORD_BYTES_SMALL + (payload == NULL ? 0 : payload->len));
         wal__put_entry(&tail->out, &tail->crc, &write->entries[i]);
         tail->last_index = write->entries[i].index;
         if (tail->out.len >= WAL_WRITE_BYTES_MAX) {
@@ -269,33 +277,37 @@ static size_t snapshot_bytes_max(const struct wal_snapshot *snapshot)
     return WAL_RECORD_BYTES_SMALL + ids * (1 + PBWIRE_VARINT_MAX);
 }
 
-static void put_write(struct wal *wal, const struct wal_write *write)
+/* Encodes the snapshot record, the entries and the hard state of one write, and cuts if the segment is then full. */
+static void encode_write(struct wal *wal, const struct wal_write *write)
 {
     struct wal__open_tail *tail = &wal->tail;
-    /* A snapshot from the leader can overtake this member's own. Upstream 3.7 starts from the last record, and would
-     * find a gap after the older one. */
+    /* Skip a snapshot record that is older than the last one, as when a snapshot from the leader overtakes this
+     * member's own. Upstream 3.7 starts from the last record, and would find a gap after the older one. */
     if (write->snapshot != NULL && write->snapshot->index >= tail->snapshot_index) {
         const struct wal_snapshot *snapshot = write->snapshot;
-        struct wal_position at = {.index = snapshot->index, .term = snapshot->term};
-        make_room(wal, snapshot_bytes_max(snapshot));
-        wal__put_snapshot(&tail->out, &tail->crc, at, &snapshot->conf_state);
+        struct wal_position position = {.index = snapshot->index, .term = snapshot->term};
+        ensure_allocated(wal, snapshot_bytes_max(snapshot));
+        wal__put_snapshot(&tail->out, &tail->crc, position, &snapshot->conf_state);
         tail->snapshot_index = snapshot->index;
         if (tail->last_index < snapshot->index) {
             tail->last_index = snapshot->index;
         }
     }
-    put_entries(wal, write);
+    encode_entries(wal, write);
     if (write->has_hard_state) {
         wal__write_state(wal, &write->hard_state);
     }
     if (tail->offset + tail->out.len >= wal->segment_bytes) {
-        (void)cut(wal);
+        (void)cut(wal); /* On a full disk the segment continues, and a later write retries. */
     }
 }
 
-/* The first write to a preallocated block changes metadata, so its sync also commits the file system's journal. With zeros
- * written ahead, many blocks share that commit. Each has its own write: a larger one would get a large folio, all of which
- * Linux counts as written at every later sync. */
+/* Writes zeros to the next ZEROED_BLOCKS blocks, during a series of small syncs that has passed the blocks zeroed
+ * before.
+ *
+ * The first write to a preallocated block changes metadata, so its sync also commits the file system's journal. With
+ * zeros written ahead, many blocks share that commit. Each block gets its own write call: a larger write would be
+ * cached as a large folio (a group of pages), all of which Linux counts as written at every later sync. */
 static void zero_ahead(struct wal *wal)
 {
     static const uint8_t zeros[BLOCK_BYTES];
@@ -314,7 +326,7 @@ static void zero_ahead(struct wal *wal)
     }
     for (tail->zeroed = from; tail->zeroed < end; tail->zeroed += BLOCK_BYTES) {
         if (file_pwrite(tail->file, zeros, sizeof(zeros), tail->zeroed, &why) != ERR_OK) {
-            die(wal, &why);
+            exit_on_io_error(wal, &why);
         }
     }
     tail->is_dirty = true;
@@ -328,14 +340,14 @@ void wal__run(struct job *base)
     FAILPOINT(raftBeforeSave);
     LIST_FOR_EACH (&wal->job.writes, node) {
         const struct wal_write *write = CONTAINER_OF(node, struct wal_write, link);
-        put_write(wal, write);
+        encode_write(wal, write);
         must_sync = must_sync || write->must_sync || write->snapshot != NULL;
     }
     wal__flush(wal);
     if (must_sync) {
         zero_ahead(wal);
         wal__sync_tail(wal);
-        if (wal->job.bytes >= RELEASE_BYTES_MIN) {
+        if (wal->job.bytes >= UNCACHE_BYTES_MIN) {
             file_release_cache(wal->tail.file, wal->tail.offset);
         }
     }
