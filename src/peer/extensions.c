@@ -1,21 +1,34 @@
+/* Extensions travel in fields that Raft does not use in these message types:
+ *
+ *   entries   One pseudo-entry per extension, whose index is a tag and whose payload is the value.
+ *   commit    In a MsgHeartbeatResp, struct peer_health: bit 0 is can_lead, and the higher bits are `unreached`.
+ *   vote      struct peer_hold, the suspension of leader priorities after an operator has moved leadership: bits 0-22
+ *             are the seconds, bit 23 is is_at_zero, and the higher bits are the serial.
+ *
+ * The stamp of a forwarded proposal is separate: it is the context of a MsgProp. */
 #include "peer/extensions.h"
 
 #include "base/budget.h"
 
-/* An extension travels as a Raft entry whose index is one of these tags. Every release ignores unknown tags, so
- * a new extension takes the next value. */
+/* The tags. Every release ignores unknown tags, so a new extension takes the next value.
+ *
+ *   TAG_COMPARISON  the leader's `notice` or a follower's `report`, with which members compare their data
+ *   TAG_HISTORY     the term history; in a response it is empty, and confirms the leader's
+ *   TAG_STORED      stored_by_all
+ *   TAG_SPACE       the leader's space_notice or a follower's own_space
+ *   TAG_RECEIPT     the last entry that a follower with a slow disk has accepted, though it may not be durable yet */
 enum { TAG_COMPARISON, TAG_HISTORY, TAG_STORED, TAG_SPACE, TAG_RECEIPT };
 
 #define HOLD_SERIAL_SHIFT 24
 #define HOLD_AT_ZERO_BIT (PEER_HOLD_SECONDS_MAX + 1)
 
-static bool has_hold(enum raft_message_type type)
+static bool carries_hold(enum raft_message_type type)
 {
     return type == RAFT_MSG_HEARTBEAT || type == RAFT_MSG_HEARTBEAT_RESP ||
            type == RAFT_MSG_TIMEOUT_NOW;
 }
 
-static bool has_history(enum raft_message_type type)
+static bool carries_history(enum raft_message_type type)
 {
     return type == RAFT_MSG_HEARTBEAT || type == RAFT_MSG_SNAP || type == RAFT_MSG_VOTE ||
            type == RAFT_MSG_PRE_VOTE;
@@ -23,30 +36,32 @@ static bool has_history(enum raft_message_type type)
 
 bool peer_extensions_fit(enum raft_message_type type)
 {
-    return has_hold(type) || has_history(type);
+    return carries_hold(type) || carries_history(type);
 }
 
-/* `words` is one word or a structure of words, of `size` bytes. */
+/* Encodes `size` bytes of uint64_t values, one or a struct of them, as little-endian. Trailing zero words are
+ * omitted. */
 static struct raft_payload *encode_words(const void *words, size_t size)
 {
-    uint8_t bytes[sizeof(struct notice)];
+    uint8_t bytes[sizeof(struct notice)]; /* the largest extension */
     size_t len = 0;
     ASSERT(size <= sizeof(bytes));
-    for (size_t at = 0; at < size; at += 8) {
+    for (size_t offset = 0; offset < size; offset += 8) {
         uint64_t word;
-        memcpy(&word, (const uint8_t *)words + at, 8);
-        put_le64(bytes + at, word);
-        len = word != 0 ? at + 8 : len;
+        memcpy(&word, (const uint8_t *)words + offset, 8);
+        put_le64(bytes + offset, word);
+        len = word != 0 ? offset + 8 : len;
     }
     return raft_payload_copy(slice_of(bytes, len));
 }
 
+/* Reverses encode_words(). Words that the entry lacks, or all if it is NULL, keep their value. */
 static void decode_words(const struct raft_entry *entry, void *words, size_t size)
 {
     struct slice bytes = entry != NULL ? raft_payload_slice(entry->payload) : SLICE_EMPTY;
-    for (size_t at = 0; at < size && at + 8 <= bytes.len; at += 8) {
-        uint64_t word = get_le64(bytes.data + at);
-        memcpy((uint8_t *)words + at, &word, 8);
+    for (size_t offset = 0; offset < size && offset + 8 <= bytes.len; offset += 8) {
+        uint64_t word = get_le64(bytes.data + offset);
+        memcpy((uint8_t *)words + offset, &word, 8);
     }
 }
 
@@ -89,7 +104,7 @@ void peer_extensions_put(const struct peer_extensions *extensions, struct raft_m
         }
         message->commit = extensions->health.unreached << 1 | (extensions->health.can_lead ? 1 : 0);
     }
-    if (has_history(message->type) && extensions->history != NULL) {
+    if (carries_history(message->type) && extensions->history != NULL) {
         struct buf bytes = {0};
         term_history_encode(extensions->history, &bytes);
         add_entry(message, TAG_HISTORY, raft_payload_copy(buf_slice(&bytes)));
@@ -107,11 +122,12 @@ void peer_extensions_put(const struct peer_extensions *extensions, struct raft_m
     if (message->type == RAFT_MSG_HEARTBEAT_RESP && extensions->own_space != SPACE_OK) {
         add_entry(message, TAG_SPACE, encode_words(&extensions->own_space, sizeof(uint64_t)));
     }
+    /* Raft passes the receipt in `index`. Move it into an entry. */
     if (message->type == RAFT_MSG_HEARTBEAT_RESP && message->index != 0) {
         add_entry(message, TAG_RECEIPT, encode_words(&message->index, sizeof(raft_index)));
         message->index = 0;
     }
-    if (has_hold(message->type)) {
+    if (carries_hold(message->type)) {
         message->vote = hold->serial << HOLD_SERIAL_SHIFT |
                         (hold->is_at_zero ? HOLD_AT_ZERO_BIT : 0) | hold->seconds;
     }
@@ -153,17 +169,18 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
         out->health.unreached = message->commit >> 1;
         message->commit = 0;
     }
-    if (has_hold(message->type)) {
+    if (carries_hold(message->type)) {
         out->hold.serial = message->vote >> HOLD_SERIAL_SHIFT;
         out->hold.seconds = message->vote & PEER_HOLD_SECONDS_MAX;
         out->hold.is_at_zero = (message->vote & HOLD_AT_ZERO_BIT) != 0;
         message->vote = 0;
     }
     if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
-        message->index = 0; /* Only the entry is a receipt. */
+        /* Ignore the index on the wire: Raft must get only the entry's value as a receipt. */
+        message->index = 0;
         decode_words(receipt, &message->index, sizeof(raft_index));
     }
-    if (has_history(message->type) && terms != NULL) {
+    if (carries_history(message->type) && terms != NULL) {
         TRY(term_history_decode(raft_payload_slice(terms->payload), history));
         out->history = history;
     }
@@ -172,15 +189,15 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
 
 /* ---- stamps ---------------------------------------------------------------------------------- */
 
-enum { ORIGIN_AT = 1, TERM_AT = 9, SEQUENCE_AT = 17 };
-static_assert(SEQUENCE_AT + 8 == FORWARD_STAMP_LEN, "the stamp ends with the sequence");
+enum { ORIGIN_OFFSET = 1, TERM_OFFSET = 9, SEQUENCE_OFFSET = 17 };
+static_assert(SEQUENCE_OFFSET + 8 == FORWARD_STAMP_LEN, "the stamp ends with the sequence");
 
 struct slice forward_stamp_encode(const struct forward_stamp *stamp, uint8_t out[FORWARD_STAMP_LEN])
 {
     out[0] = (uint8_t)stamp->kind;
-    put_be64(out + ORIGIN_AT, stamp->origin);
-    put_be64(out + TERM_AT, stamp->term);
-    put_be64(out + SEQUENCE_AT, stamp->sequence);
+    put_be64(out + ORIGIN_OFFSET, stamp->origin);
+    put_be64(out + TERM_OFFSET, stamp->term);
+    put_be64(out + SEQUENCE_OFFSET, stamp->sequence);
     return slice_of(out, FORWARD_STAMP_LEN);
 }
 
@@ -192,9 +209,9 @@ bool forward_stamp_decode(struct slice context, struct forward_stamp *out)
     }
     *out = (struct forward_stamp){
         .kind = (enum forward_kind)context.data[0],
-        .origin = get_be64(context.data + ORIGIN_AT),
-        .term = get_be64(context.data + TERM_AT),
-        .sequence = get_be64(context.data + SEQUENCE_AT),
+        .origin = get_be64(context.data + ORIGIN_OFFSET),
+        .term = get_be64(context.data + TERM_OFFSET),
+        .sequence = get_be64(context.data + SEQUENCE_OFFSET),
     };
     return true;
 }

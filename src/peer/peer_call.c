@@ -10,13 +10,13 @@ struct peer_call {
     char **urls;
     size_t url_count;
     size_t next_url;
-    bool is_of_cluster; /* Send the cluster ID. A server that is not a peer may not have one yet. */
+    bool sends_cluster_id; /* false for a server that is not a peer, which may not have one yet */
     mono_ns deadline;
     struct http_call *call;
-    struct timer timer; /* reports a local failure from the loop */
+    struct timer timer; /* defers done() for an unknown peer or an oversized response */
     struct buf response;
     bool is_too_large;
-    bool is_in_callback; /* done() is running */
+    bool is_in_callback; /* done() is running, so peer_call_cancel() must not free the call */
     unsigned status;
     uint64_t cluster_id;
     peer_done_fn *done;
@@ -38,6 +38,7 @@ static void call_free(struct peer_call *call)
     mem_free(call);
 }
 
+/* Calls done() and frees the call. `why` is NULL if a response has arrived. */
 static void complete_call(struct peer_call *call, const char *why)
 {
     struct peer_response response = {.why = why};
@@ -98,7 +99,7 @@ static void try_next_url(struct peer_call *call)
     struct peers *peers = call->peers;
     struct http_field fields[3];
     size_t count = 0;
-    if (call->is_of_cluster) {
+    if (call->sends_cluster_id) {
         fields[count++] =
             (struct http_field){SLICE("X-Etcd-Cluster-Id"), slice_str(peers->cluster_text)};
     }
@@ -117,7 +118,7 @@ static void try_next_url(struct peer_call *call)
         .field_count = count,
         .body = buf_slice(&call->body),
         .keep_alive = call->request.is_frequent,
-        .connect_ns = peers__dial_ns(peers),
+        .connect_ns = peers__connect_timeout_ns(peers),
         .total_ns = call->deadline - loop_now(peers->options.loop),
         .handler = &handler,
         .ctx = call,
@@ -170,7 +171,7 @@ struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_
     }
     struct peer_call *call =
         call_new(peers, (const char *const *)peer->urls, peer->url_count, request, done, ctx);
-    call->is_of_cluster = true;
+    call->sends_cluster_id = true;
     try_next_url(call);
     return call;
 }

@@ -1,3 +1,4 @@
+/* peer_codec.h shows the frame formats. In the sizes below, 1 is the frame type and each 8 is a big-endian number. */
 #include "peer/peer_codec.h"
 
 #include "codec/proto/pbwire.h"
@@ -11,46 +12,47 @@ enum frame_type {
 
 /* ---- encoding -------------------------------------------------------------------------------- */
 
-#define FEW_ENTRIES 8
+#define STACK_ENTRIES_MAX 8
 
-/* Encodes a message with room for `prefix` bytes before it. Returns the place of that room. */
+/* Appends `prefix` bytes for the caller to fill in, and then the encoded message. Returns the address of the prefix. */
 static uint8_t *put_message(const struct raft_message *message, size_t prefix, size_t *len_out,
                             struct buf *out)
 {
-    struct raftpb_entry few[FEW_ENTRIES];
-    bool is_few = message->entry_count <= FEW_ENTRIES;
-    struct raftpb_entry *entries = is_few ? few : mem_array(message->entry_count, sizeof(*entries));
+    struct raftpb_entry stack_entries[STACK_ENTRIES_MAX];
+    bool fits_stack = message->entry_count <= STACK_ENTRIES_MAX;
+    struct raftpb_entry *entries =
+        fits_stack ? stack_entries : mem_array(message->entry_count, sizeof(*entries));
     struct raftpb_message pb = raftconv_message(message, entries);
     *len_out = raftpb_message_size(&pb);
-    uint8_t *at = buf_extend(out, prefix + *len_out);
-    raftpb_message_put(at + prefix, &pb);
-    if (!is_few) {
+    uint8_t *cursor = buf_extend(out, prefix + *len_out);
+    raftpb_message_put(cursor + prefix, &pb);
+    if (!fits_stack) {
         mem_free(entries);
     }
-    return at;
+    return cursor;
 }
 
 static void put_entries(const struct raft_message *message, struct buf *out)
 {
-    size_t size = 1 + 8 + 8;
+    size_t size = 1 + 8 + 8; /* type, count and commit index */
     for (size_t i = 0; i < message->entry_count; i++) {
         struct raftpb_entry entry = raftconv_entry(&message->entries[i]);
         size += 8 + raftpb_entry_size(&entry);
     }
-    uint8_t *at = buf_extend(out, size);
-    const uint8_t *end = at + size;
-    *at++ = FRAME_ENTRIES;
-    put_be64(at, message->entry_count);
-    at += 8;
+    uint8_t *cursor = buf_extend(out, size);
+    const uint8_t *end = cursor + size;
+    *cursor++ = FRAME_ENTRIES;
+    put_be64(cursor, message->entry_count);
+    cursor += 8;
     for (size_t i = 0; i < message->entry_count; i++) {
         struct raftpb_entry entry = raftconv_entry(&message->entries[i]);
-        uint8_t *start = at + 8;
+        uint8_t *start = cursor + 8;
         uint8_t *next = raftpb_entry_put(start, &entry);
-        put_be64(at, (uint64_t)(next - start));
-        at = next;
+        put_be64(cursor, (uint64_t)(next - start));
+        cursor = next;
     }
-    put_be64(at, message->commit);
-    ASSERT(at + 8 == end);
+    put_be64(cursor, message->commit);
+    ASSERT(cursor + 8 == end);
 }
 
 static raft_index last_index(const struct raft_message *message)
@@ -64,15 +66,16 @@ static void encode_msgapp(struct peer_encoder *encoder, const struct raft_messag
 {
     size_t len;
     ASSERT(message->type == RAFT_MSG_APP || message->type == RAFT_MSG_PROP);
+    /* Use the compact frame if the message continues where the previous one ended, in the same term. */
     if (message->type == RAFT_MSG_APP && encoder->index == message->index &&
         encoder->term == message->log_term && message->log_term == message->term) {
         put_entries(message, out);
         encoder->index += message->entry_count;
         return;
     }
-    uint8_t *at = put_message(message, 1 + 8, &len, out);
-    at[0] = FRAME_MESSAGE;
-    put_be64(at + 1, len);
+    uint8_t *cursor = put_message(message, 1 + 8, &len, out);
+    cursor[0] = FRAME_MESSAGE;
+    put_be64(cursor + 1, len);
     encoder->term = message->term;
     encoder->index = last_index(message);
 }
@@ -84,8 +87,8 @@ void peer_encode(struct peer_encoder *encoder, const struct raft_message *messag
         encode_msgapp(encoder, message, out);
         return;
     }
-    uint8_t *at = put_message(message, 8, &len, out);
-    put_be64(at, len);
+    uint8_t *cursor = put_message(message, 8, &len, out);
+    put_be64(cursor, len);
 }
 
 void peer_encode_heartbeat(const struct peer_encoder *encoder, struct buf *out)
@@ -96,8 +99,8 @@ void peer_encode_heartbeat(const struct peer_encoder *encoder, struct buf *out)
         return;
     }
     const struct raft_message heartbeat = {.type = RAFT_MSG_HEARTBEAT};
-    uint8_t *at = put_message(&heartbeat, 8, &len, out);
-    put_be64(at, len);
+    uint8_t *cursor = put_message(&heartbeat, 8, &len, out);
+    put_be64(cursor, len);
 }
 
 void peer_encode_bare(const struct raft_message *message, struct buf *out)
@@ -107,7 +110,7 @@ void peer_encode_bare(const struct raft_message *message, struct buf *out)
 }
 
 /* A larger reassembly buffer is freed once it is empty. */
-#define HELD_KEEP_MAX ((size_t)1024 * 1024)
+#define PARTIAL_BUFFER_KEEP_MAX ((size_t)1024 * 1024)
 
 /* ---- frame boundaries ---------------------------------------------------------------------- */
 
@@ -120,7 +123,8 @@ static FALLIBLE too_large(struct errbuf *why, uint64_t len)
 
 /* Finds the end of a length-prefixed frame, whose length follows `prefix` bytes. ERR_AGAIN: the frame is
  * incomplete. */
-static FALLIBLE plain_end(struct slice in, size_t prefix, size_t *end_out, struct errbuf *why)
+static FALLIBLE find_message_end(struct slice in, size_t prefix, size_t *end_out,
+                                 struct errbuf *why)
 {
     if (in.len < prefix + 8) {
         return ERR_AGAIN;
@@ -135,22 +139,22 @@ static FALLIBLE plain_end(struct slice in, size_t prefix, size_t *end_out, struc
 
 /* Finds the end of a FRAME_ENTRIES frame. The scan resumes after the entries that an earlier call found
  * complete. */
-static FALLIBLE entries_end(struct peer_decoder *decoder, struct slice in, size_t *end_out,
-                            struct errbuf *why)
+static FALLIBLE find_entries_end(struct peer_decoder *decoder, struct slice in, size_t *end_out,
+                                 struct errbuf *why)
 {
     if (decoder->scanned == 0) {
         if (in.len < 1 + 8) {
             return ERR_AGAIN;
         }
-        decoder->left = get_be64(in.data + 1);
+        decoder->entries_left = get_be64(in.data + 1);
         decoder->scanned = 1 + 8;
-        if (decoder->left > PEER_ENTRIES_MAX) {
+        if (decoder->entries_left > PEER_ENTRIES_MAX) {
             return errf(why, ERR_TOO_LARGE,
                         "a Raft message of %llu entries from the peer exceeds the entry limit",
-                        (unsigned long long)decoder->left);
+                        (unsigned long long)decoder->entries_left);
         }
     }
-    for (; decoder->left > 0; decoder->left--) {
+    for (; decoder->entries_left > 0; decoder->entries_left--) {
         if (in.len - decoder->scanned < 8) {
             return ERR_AGAIN;
         }
@@ -167,23 +171,23 @@ static FALLIBLE entries_end(struct peer_decoder *decoder, struct slice in, size_
     return in.len < *end_out ? ERR_AGAIN : ERR_OK;
 }
 
-static FALLIBLE frame_end(struct peer_decoder *decoder, struct slice in, size_t *end_out,
-                          struct errbuf *why)
+static FALLIBLE find_frame_end(struct peer_decoder *decoder, struct slice in, size_t *end_out,
+                               struct errbuf *why)
 {
     if (in.len == 0) {
         return ERR_AGAIN;
     }
     if (decoder->kind == PEER_STREAM_MESSAGE) {
-        return plain_end(in, 0, end_out, why);
+        return find_message_end(in, 0, end_out, why);
     }
     switch (in.data[0]) {
     case FRAME_HEARTBEAT:
         *end_out = 1;
         return ERR_OK;
     case FRAME_ENTRIES:
-        return entries_end(decoder, in, end_out, why);
+        return find_entries_end(decoder, in, end_out, why);
     case FRAME_MESSAGE:
-        return plain_end(in, 1, end_out, why);
+        return find_message_end(in, 1, end_out, why);
     default:
         return errf(why, ERR_CORRUPT, "unknown frame type %u in the Raft stream from the peer",
                     in.data[0]);
@@ -193,13 +197,13 @@ static FALLIBLE frame_end(struct peer_decoder *decoder, struct slice in, size_t 
 /* ---- decoding -------------------------------------------------------------------------------- */
 
 /* Limits the entry count before decoding: an empty entry takes two bytes on the wire, but tens in memory. */
-static bool has_few_entries(struct slice in)
+static bool is_entry_count_allowed(struct slice in)
 {
     struct pbwire_iter it = pbwire_iter_init(in);
     struct pbwire_field field;
     uint64_t count = 0;
     while (pbwire_next(&it, &field)) {
-        count += field.number == 7;
+        count += field.number == 7; /* raftpb.Message.entries */
     }
     return count <= PEER_ENTRIES_MAX;
 }
@@ -216,7 +220,7 @@ static FALLIBLE decode_message(struct arena *arena, struct slice in, struct raft
 {
     struct raftpb_message pb;
     *is_known = false;
-    if (!has_few_entries(in) || raftpb_message_decode(arena, in, &pb) != ERR_OK) {
+    if (!is_entry_count_allowed(in) || raftpb_message_decode(arena, in, &pb) != ERR_OK) {
         return errf(why, ERR_CORRUPT, "cannot decode the data from the peer as a Raft message");
     }
     enum err err = raftconv_message_from(arena, &pb, out);
@@ -227,12 +231,12 @@ static FALLIBLE decode_message(struct arena *arena, struct slice in, struct raft
     return err == ERR_OK ? ERR_OK : errf(why, err, "malformed Raft message");
 }
 
-/* The frame must be complete, with its lengths validated by entries_end(). */
+/* The frame must be complete, with its lengths validated by find_entries_end(). */
 static FALLIBLE decode_entries(struct peer_decoder *decoder, struct slice frame,
                                struct raft_message *out, struct errbuf *why)
 {
     size_t count = (size_t)get_be64(frame.data + 1);
-    const uint8_t *at = frame.data + 1 + 8;
+    const uint8_t *cursor = frame.data + 1 + 8;
     struct raft_message message = {
         .type = RAFT_MSG_APP,
         .from = decoder->remote,
@@ -244,15 +248,15 @@ static FALLIBLE decode_entries(struct peer_decoder *decoder, struct slice frame,
     };
     for (; message.entry_count < count; message.entry_count++) {
         struct raftpb_entry entry;
-        struct slice bytes = slice_of(at + 8, (size_t)get_be64(at));
+        struct slice bytes = slice_of(cursor + 8, (size_t)get_be64(cursor));
         if (raftpb_entry_decode(bytes, &entry) != ERR_OK ||
             raftconv_entry_from(&entry, &message.entries[message.entry_count]) != ERR_OK) {
             raftconv_message_release(&message);
             return errf(why, ERR_CORRUPT, "cannot decode a Raft log entry from the peer");
         }
-        at = bytes.data + bytes.len;
+        cursor = bytes.data + bytes.len;
     }
-    message.commit = get_be64(at);
+    message.commit = get_be64(cursor);
     decoder->index += count;
     *out = message;
     return ERR_OK;
@@ -289,14 +293,15 @@ static FALLIBLE decode_frame(struct peer_decoder *decoder, struct slice frame, p
 FALLIBLE peer_decoder_feed(struct peer_decoder *decoder, struct slice in, peer_decoded_fn *fn,
                            void *ctx, struct errbuf *why)
 {
-    bool is_held = decoder->held.len > 0;
-    if (is_held) {
-        buf_append_slice(&decoder->held, in);
-        in = buf_slice(&decoder->held);
+    /* Decode straight from `in`, unless it continues a frame from the previous call. */
+    bool has_partial_frame = decoder->partial_frame.len > 0;
+    if (has_partial_frame) {
+        buf_append_slice(&decoder->partial_frame, in);
+        in = buf_slice(&decoder->partial_frame);
     }
     size_t end = 0;
     enum err err = ERR_OK;
-    while (!decoder->is_stopped && (err = frame_end(decoder, in, &end, why)) == ERR_OK) {
+    while (!decoder->is_stopped && (err = find_frame_end(decoder, in, &end, why)) == ERR_OK) {
         decoder->scanned = 0;
         err = decode_frame(decoder, slice_of(in.data, end), fn, ctx, why);
         arena_reset(&decoder->arena);
@@ -308,13 +313,15 @@ FALLIBLE peer_decoder_feed(struct peer_decoder *decoder, struct slice in, peer_d
     if (decoder->is_stopped || (err != ERR_OK && err != ERR_AGAIN)) {
         return decoder->is_stopped ? ERR_OK : err;
     }
-    if (is_held) {
-        buf_consume(&decoder->held, decoder->held.len - in.len);
-        if (decoder->held.len == 0 && decoder->held.cap > HELD_KEEP_MAX) {
-            buf_fini(&decoder->held);
+    /* Keep the incomplete rest for the next call. */
+    if (has_partial_frame) {
+        buf_consume(&decoder->partial_frame, decoder->partial_frame.len - in.len);
+        if (decoder->partial_frame.len == 0 &&
+            decoder->partial_frame.cap > PARTIAL_BUFFER_KEEP_MAX) {
+            buf_fini(&decoder->partial_frame);
         }
     } else {
-        buf_append_slice(&decoder->held, in);
+        buf_append_slice(&decoder->partial_frame, in);
     }
     return ERR_OK;
 }
@@ -344,7 +351,7 @@ void peer_decoder_init(struct peer_decoder *decoder, enum peer_stream_kind kind,
 void peer_decoder_fini(struct peer_decoder *decoder)
 {
     arena_fini(&decoder->arena);
-    buf_fini(&decoder->held);
+    buf_fini(&decoder->partial_frame);
 }
 
 void peer_decoder_stop(struct peer_decoder *decoder)

@@ -51,10 +51,10 @@ struct peer_decoder {
     raft_id remote; /* sender of 0x01 frames */
     raft_term term;
     raft_index index;
-    struct arena arena; /* holds the message being delivered */
-    struct buf held;    /* an incomplete frame */
-    size_t scanned;     /* bytes of a 0x01 frame whose entries are complete; 0: not begun */
-    uint64_t left;      /* entries after `scanned` */
+    struct arena arena;       /* holds the message being delivered */
+    struct buf partial_frame; /* an incomplete frame */
+    size_t scanned;           /* bytes of a 0x01 frame whose entries are complete; 0: not begun */
+    uint64_t entries_left;    /* entries after `scanned` */
     bool is_stopped;
 };
 

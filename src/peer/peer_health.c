@@ -1,7 +1,9 @@
-/* Records the last errors and the restarts of each peer (peer_health.h).
+/* Records the last errors and the restarts of each peer (peer_health.h). Outbound connections are those that this
+ * member dials, and inbound ones those that the peer dials.
  *
- * A member keeps no record of its earlier runs, so its peers count its restarts: a port that has served a stream
- * refuses connections, and then serves one again. That works with any release, and while the member is down. */
+ * A member keeps no record of its earlier runs, so its peers count its restarts. This sequence counts as one: a
+ * stream to the peer opens (connected_at), its port later refuses a connection (was_refused), and a stream opens
+ * again. That works with any release, and the count is available while the member is down. */
 #include "peer/peer_health.h"
 
 #include "base/text/log_recent.h"
@@ -40,7 +42,8 @@ void peer_health__connected(struct peer *peer)
     history->is_probe_failing = false;
 }
 
-/* An open stream outlives a change of the peer's URL, so only the probe shows that the new one is wrong. */
+/* Records a failed probe as an outbound error while a stream is open, unless the probe began before the stream
+ * opened. An open stream outlives a change of the peer's URL, so only the probe shows that the new URL is wrong. */
 void peer_health__probed(struct peer *peer)
 {
     const struct peer_probe *probe = &peer->probe;
@@ -66,10 +69,12 @@ bool peers_health(const struct peers *peers, raft_id id, struct peer_link_health
             history->outbound.text[0] != 0 && (!streams.is_dialed || history->is_probe_failing),
         .is_inbound_open = streams.is_accepted,
     };
+    /* Count the recent restarts. restarted_at is a ring buffer. */
     for (size_t i = 0; i < history->restarts && i < PEER_RESTARTS_MAX; i++) {
         out->restarts +=
             loop_now(peers->options.loop) - history->restarted_at[i] < RESTARTS_RECENT_NS;
     }
+    /* Add up the packet loss statistics of the sockets on which this member sends. */
     for (size_t i = 0; i < PEER_STREAM_COUNT; i++) {
         if (peer->out[i].request != NULL) {
             sock_loss_add(http_request_sock(peer->out[i].request), &out->loss);

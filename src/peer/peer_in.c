@@ -1,18 +1,22 @@
 /* Receives a peer's Raft messages from the endless response to GET /raft/stream/... (upstream's streamReader). A
- * stream that ends or fails to open is dialed again; after a failed dial, at the peer's next URL. */
+ * stream that ends or fails to open is dialed again; after a failed dial, at the peer's next URL.
+ *
+ * A dial can fail in three ways: no response arrives, the peer sends an error status, or this member refuses the
+ * peer because it runs an unsupported release (PEER_REFUSED). in->status is 0 until the response's header arrives,
+ * and 200 on an open stream. */
 #include "peer/peers_priv.h"
 
 #include <stdio.h>
 
 /* The maximum bytes kept of an error response. Upstream's are short messages. */
-#define REFUSAL_MAX 256
+#define ERROR_BODY_MAX 256
 
 static void dial(struct peer_in *in);
 
 static void redial_later(struct peer_in *in)
 {
     struct loop *loop = in->peer->peers->options.loop;
-    if (!in->peer->is_gone && !in->peer->peers->is_stopped) {
+    if (!in->peer->is_retired && !in->peer->peers->is_stopped) {
         mono_ns due = in->dialed_at + PEER_REDIAL_NS;
         timer_start(loop, &in->redial, MAX(due, loop_now(loop)));
     }
@@ -20,14 +24,14 @@ static void redial_later(struct peer_in *in)
 
 /* ---- a stream that was open ------------------------------------------------------------------ */
 
-static void lost(struct peer_in *in, enum err err, const char *why)
+static void on_stream_lost(struct peer_in *in, enum err err, const char *why)
 {
     struct peer *peer = in->peer;
     const char *name = peers__stream_name(in->kind);
     LOG_WARN(&peer->peers->log, "lost TCP streaming connection with remote peer",
              log_str("stream-reader-type", name), log_str("local-member-id", peer->peers->id_text),
              log_str("remote-peer-id", peer->id_text), log_error(why));
-    peer_health__outbound_failed(peer, why);
+    peer_health__outbound_failed(peer, why); /* "Outbound" means that this member dialed. */
     /* A clean close does not deactivate the peer. If the peer is down, the next dial fails and does. */
     if (err != ERR_OK && err != ERR_EOF) {
         peer__deactivate(peer, "read", name, why);
@@ -38,13 +42,13 @@ static void lost(struct peer_in *in, enum err err, const char *why)
 static void on_message(void *ctx, const struct raft_message *message, size_t)
 {
     struct peer_in *in = ctx;
-    peers__received(in->peer->peers, message);
+    peers__deliver(in->peer->peers, message);
 }
 
-/* ---- refusals -------------------------------------------------------------------------------- */
+/* ---- error responses ------------------------------------------------------------------------- */
 
-/* Source: the texts of rafthttp's streamReader.dial. */
-static void refused_412(struct peer_in *in, struct slice text, struct errbuf *why)
+/* Sets `why` for status 412, and logs the known causes. Source: the texts of rafthttp's streamReader.dial. */
+static void report_precondition_failed(struct peer_in *in, struct slice text, struct errbuf *why)
 {
     struct peers *peers = in->peer->peers;
     errf(why, ERR_INVALID, "%.*s", (int)text.len, (const char *)text.data);
@@ -56,7 +60,7 @@ static void refused_412(struct peer_in *in, struct slice text, struct errbuf *wh
     } else if (slice_eq_str(text, "cluster ID mismatch")) {
         LOG_WARN(&peers->log, "request sent was ignored by remote peer due to cluster ID mismatch",
                  log_str("remote-peer-id", in->peer->id_text),
-                 log_hex("remote-peer-cluster-id", in->refuser_cluster),
+                 log_hex("remote-peer-cluster-id", in->error_cluster_id),
                  log_str("local-member-id", peers->id_text),
                  log_str("local-member-cluster-id", peers->cluster_text), log_error(why->text));
     } else {
@@ -65,11 +69,11 @@ static void refused_412(struct peer_in *in, struct slice text, struct errbuf *wh
     }
 }
 
-static void refused(struct peer_in *in)
+static void on_error_response(struct peer_in *in)
 {
     struct peer *peer = in->peer;
     struct errbuf why;
-    struct slice text = buf_slice(&in->refusal);
+    struct slice text = buf_slice(&in->error_body);
     if (text.len > 0 && text.data[text.len - 1] == '\n') {
         text.len--;
     }
@@ -79,7 +83,7 @@ static void refused(struct peer_in *in)
         errf(&why, ERR_INVALID, "peer %s failed to find local node %s", peer->id_text,
              peer->peers->id_text);
     } else if (in->status == 412) {
-        refused_412(in, text, &why);
+        report_precondition_failed(in, text, &why);
     } else {
         errf(&why, ERR_INVALID, "unhandled http status %u", in->status);
     }
@@ -88,14 +92,15 @@ static void refused(struct peer_in *in)
     peer__deactivate(peer, "dial", peers__stream_name(in->kind), why.text);
     redial_later(in);
     if (in->status == 410) {
-        peer__report_removed(peer);
+        peer__report_removed(peer); /* The peer says that this member was removed. */
     }
 }
 
 /* ---- the response ------------------------------------------------------------------------------ */
 
-/* A refused peer must count as unreachable. Dialing continues, because a response may show that it was upgraded. */
-static bool closes_if_refused(struct peer_in *in)
+/* Closes the stream and returns true if the peer runs an unsupported release, so that it counts as unreachable.
+ * Dialing continues, because a later response may show that it was upgraded. */
+static bool close_if_unsupported(struct peer_in *in)
 {
     struct peer *peer = in->peer;
     if (peer->release.family != PEER_REFUSED) {
@@ -114,9 +119,10 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     struct peer *peer = in->peer;
     in->status = status;
     if (status != 200) {
-        in->refuser_cluster = peers__responding_cluster(call);
-        /* A proxy that cannot reach the peer responds in its place. A member names its cluster in every refusal. */
-        in->has_failed_dial |= status >= 502 && status <= 504 && in->refuser_cluster == 0;
+        in->error_cluster_id = peers__response_cluster_id(call);
+        /* Count a gateway error from an HTTP proxy as a failure to connect. A member, unlike a proxy, includes its
+         * cluster ID in every error response. */
+        in->has_failed_dial |= status >= 502 && status <= 504 && in->error_cluster_id == 0;
         return;
     }
     struct slice protocol;
@@ -124,6 +130,7 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
         slice_to_u64(protocol, &in->protocol) != ERR_OK) {
         in->protocol = 0;
     }
+    /* Record the peer's release. Only etcd.c sends PEER_UPSTREAM_FIELD. */
     struct slice version;
     if (http_call_field(call, "X-Server-Version", &version)) {
         struct slice upstream = SLICE_EMPTY;
@@ -131,7 +138,7 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
         peer->is_outdated = is_etcdc && in->protocol < PEER_PROTOCOL_MIN;
         peer__identify(peer, NULL, version, upstream);
     }
-    if (closes_if_refused(in)) {
+    if (close_if_unsupported(in)) {
         return;
     }
     in->has_failed_dial = false;
@@ -150,11 +157,11 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
     struct peer_in *in = ctx;
     struct errbuf why;
     if (in->status != 200) {
-        size_t room = REFUSAL_MAX - in->refusal.len;
-        buf_append(&in->refusal, bytes.data, MIN(bytes.len, room));
+        size_t room = ERROR_BODY_MAX - in->error_body.len;
+        buf_append(&in->error_body, bytes.data, MIN(bytes.len, room));
         return;
     }
-    if (closes_if_refused(in)) {
+    if (close_if_unsupported(in)) {
         return;
     }
     metric_add(in->peer->metrics->received_bytes, (double)bytes.len);
@@ -162,7 +169,7 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
     if (err != ERR_OK) {
         metric_add(in->peer->metrics->received_failures, 1);
         http_call_cancel(&in->call);
-        lost(in, err, why.text);
+        on_stream_lost(in, err, why.text);
     }
 }
 
@@ -171,9 +178,9 @@ static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
     struct peer_in *in = ctx;
     in->call = NULL;
     if (in->status == 200) {
-        lost(in, err, err == ERR_OK ? "EOF" : why);
+        on_stream_lost(in, err, err == ERR_OK ? "EOF" : why);
     } else if (in->status != 0 && err == ERR_OK) {
-        refused(in);
+        on_error_response(in);
     } else {
         in->has_failed_dial = true;
         peer__url_failed(in->peer, in->url);
@@ -195,7 +202,7 @@ static void dial(struct peer_in *in)
     char path[64];
     char priority[24];
     char protocol[24];
-    size_t count = peers__fields(peers, fields);
+    size_t count = peers__common_headers(peers, fields);
     fields[count++] = (struct http_field){SLICE("X-Raft-To"), slice_str(peer->id_text)};
     fields[count++] = (struct http_field){SLICE(PEER_PROGRAM_FIELD), SLICE(PEER_PROGRAM)};
     snprintf(protocol, sizeof(protocol), "%d", PEER_PROTOCOL);
@@ -208,7 +215,7 @@ static void dial(struct peer_in *in)
     in->url = peer->url;
     in->status = 0;
     in->dialed_at = loop_now(peers->options.loop);
-    buf_reset(&in->refusal);
+    buf_reset(&in->error_body);
     peer_decoder_fini(&in->decoder);
     peer_decoder_init(&in->decoder, in->kind, peers->options.member_id, peer->id);
     struct http_call_options options = {
@@ -217,7 +224,7 @@ static void dial(struct peer_in *in)
         .path = path,
         .fields = fields,
         .field_count = count,
-        .connect_ns = peers__dial_ns(peers),
+        .connect_ns = peers__connect_timeout_ns(peers),
         .silence_ns = peers->options.read_timeout_ns,
         .handler = &handler,
         .ctx = in,
@@ -252,5 +259,5 @@ void peer_in__init(struct peer_in *in, struct peer *peer, enum peer_stream_kind 
 void peer_in__fini(struct peer_in *in)
 {
     peer_decoder_fini(&in->decoder);
-    buf_fini(&in->refusal);
+    buf_fini(&in->error_body);
 }

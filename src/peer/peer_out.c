@@ -5,7 +5,7 @@
 #include "peer/peers_priv.h"
 
 /* Encoded messages are flushed early when they reach this size. */
-#define READY_MAX ((size_t)64 * 1024)
+#define FLUSH_BYTES ((size_t)64 * 1024)
 
 /* A queued message, in a single allocation. */
 struct queued {
@@ -61,7 +61,7 @@ static struct http_request *detach(struct peer_out *out)
     timer_stop(out->peer->peers->options.loop, &out->heartbeat);
     buf_reset(&out->ready);
     if (out->queue_count > 0) {
-        peer__unreachable(out->peer);
+        peer__mark_unreachable(out->peer);
     }
     for (struct queued *queued = first_queued(out); queued != NULL; queued = first_queued(out)) {
         queued_free(out, queued);
@@ -69,23 +69,24 @@ static struct http_request *detach(struct peer_out *out)
     return request;
 }
 
-/* Entries that were written to a broken stream are probably lost, so raft has to probe. */
-static void report_broken(const struct peer_out *out)
+/* After a stream has broken, reports the peer as unreachable, so that Raft probes for the entries that were probably
+ * lost. It also marks the peer as down, which keeps appends off the pipeline. */
+static void report_entries_lost(const struct peer_out *out)
 {
     const struct peer_out *msgapp = &out->peer->out[PEER_STREAM_MSGAPP];
-    if (msgapp->request == NULL) { /* else entries have a stream of their own, which is intact */
+    if (msgapp->request == NULL) { /* Otherwise the stream that carries entries is intact. */
         out->peer->posts.is_peer_down = true;
-        peer__unreachable(out->peer);
+        peer__mark_unreachable(out->peer);
     }
 }
 
-static void lose(struct peer_out *out, const char *action, const char *why)
+static void report_stream_lost(struct peer_out *out, const char *action, const char *why)
 {
     struct peer *peer = out->peer;
     const char *name = peers__stream_name(out->encoder.kind);
     peer__deactivate(peer, action, name, why);
-    peer_health__inbound_failed(peer, why);
-    report_broken(out);
+    peer_health__inbound_failed(peer, why); /* "Inbound" means that the peer dialed. */
+    report_entries_lost(out);
     metric_add(peer->metrics->sent_failures, 1);
     LOG_WARN(&peer->peers->log, "lost TCP streaming connection with remote peer",
              log_str("stream-writer-type", name), log_str("local-member-id", peer->peers->id_text),
@@ -94,14 +95,15 @@ static void lose(struct peer_out *out, const char *action, const char *why)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
+/* Hands the encoded messages in out->ready to the HTTP response. */
 void peer_out__flush(struct peer_out *out)
 {
     if (out->ready.len > 0) {
         http_reply_write(out->request, buf_slice(&out->ready));
         metric_add(out->peer->metrics->sent_bytes, (double)out->ready.len);
         buf_reset(&out->ready);
-        if (out->ready.cap > 4 * READY_MAX) {
-            buf_fini(&out->ready); /* a large entry has passed */
+        if (out->ready.cap > 4 * FLUSH_BYTES) {
+            buf_fini(&out->ready); /* frees the memory that a large entry needed */
         }
     }
 }
@@ -109,15 +111,16 @@ void peer_out__flush(struct peer_out *out)
 static void encode(struct peer_out *out, const struct raft_message *message)
 {
     peer_encode(&out->encoder, message, &out->ready);
-    if (out->ready.len >= READY_MAX) {
+    if (out->ready.len >= FLUSH_BYTES) {
         peer_out__flush(out);
     }
 }
 
-static void drain(struct peer_out *out, bool is_last)
+/* Encodes and writes queued messages while the socket accepts more, or all of them with `ignore_backpressure`. */
+static void drain(struct peer_out *out, bool ignore_backpressure)
 {
     struct queued *queued = first_queued(out);
-    while (queued != NULL && (is_last || http_reply_writable(out->request))) {
+    while (queued != NULL && (ignore_backpressure || http_reply_writable(out->request))) {
         encode(out, &queued->message);
         queued_free(out, queued);
         queued = first_queued(out);
@@ -141,24 +144,26 @@ bool peer_out__send(struct peer_out *out, const struct raft_message *message)
     return true;
 }
 
-/* The streams share their route. If one stayed, it would swallow proposals while the pipeline carries heartbeats. */
-static void abort_both(struct peer *peer)
+/* Aborts both streams to the peer when one is stuck, since they take the same network path. A dead stream that
+ * stayed open would swallow proposals while the pipeline carries heartbeats. */
+static void abort_both_streams(struct peer *peer)
 {
     for (unsigned kind = 0; kind < PEER_STREAM_COUNT; kind++) {
         if (peer->out[kind].request != NULL) {
             http_reply_abort(detach(&peer->out[kind]));
-            lose(&peer->out[kind], "heartbeat", "write: i/o timeout");
+            report_stream_lost(&peer->out[kind], "heartbeat", "write: i/o timeout");
         }
     }
 }
 
-/* Sends a link heartbeat, because the peer closes a stream that is silent for its read timeout. */
+/* Sends a link heartbeat, because the peer closes a stream that is silent for its read timeout. Aborts instead if
+ * writes have been stuck for the write timeout. */
 static void on_heartbeat(struct timer *timer)
 {
     struct peer_out *out = CONTAINER_OF(timer, struct peer_out, heartbeat);
     const struct peers_options *options = &out->peer->peers->options;
     if (http_reply_is_stuck(out->request, options->write_timeout_ns)) {
-        abort_both(out->peer);
+        abort_both_streams(out->peer);
         return;
     }
     peer_encode_heartbeat(&out->encoder, &out->ready);
@@ -166,23 +171,24 @@ static void on_heartbeat(struct timer *timer)
     timer_start(options->loop, timer, loop_now(options->loop) + options->read_timeout_ns / 3);
 }
 
-static void on_event(struct http_request *request, bool gone, void *ctx)
+static void on_writable_or_closed(struct http_request *request, bool is_closed, void *ctx)
 {
     struct peer_out *out = ctx;
     ASSERT(request == out->request);
-    if (!gone) {
+    if (!is_closed) {
         drain(out, false);
         if (out->queue_count == 0) {
-            peer__drained(out->peer);
+            peer__report_drained(out->peer);
         }
         return;
     }
     http_reply_end(detach(out));
-    lose(out, "write", "the peer has closed the connection");
+    report_stream_lost(out, "write", "the peer has closed the connection");
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
+/* Starts to send on a stream request that peer_serve.c has checked, and closes the previous stream of this kind. */
 void peer_out__attach(struct peer_out *out, struct http_request *request)
 {
     struct peer *peer = out->peer;
@@ -197,7 +203,7 @@ void peer_out__attach(struct peer_out *out, struct http_request *request)
     };
     if (out->request != NULL) {
         http_reply_end(detach(out));
-        report_broken(out);
+        report_entries_lost(out);
         LOG_WARN(&peers->log, "closed TCP streaming connection with remote peer",
                  log_str("stream-writer-type", name), log_str("local-member-id", peers->id_text),
                  log_str("remote-peer-id", peer->id_text));
@@ -205,7 +211,7 @@ void peer_out__attach(struct peer_out *out, struct http_request *request)
     out->request = request;
     peer->posts.is_peer_down = false;
     out->encoder = (struct peer_encoder){.kind = out->encoder.kind};
-    http_reply_begin(request, 200, fields, ARRAY_LEN(fields), on_event, out);
+    http_reply_begin(request, 200, fields, ARRAY_LEN(fields), on_writable_or_closed, out);
     peer__activate(peer);
     timer_start(peers->options.loop, &out->heartbeat,
                 loop_now(peers->options.loop) + peers->options.read_timeout_ns / 3);

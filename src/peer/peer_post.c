@@ -14,8 +14,8 @@ struct post {
     struct http_call *call;
     struct buf body;
     struct buf response;
-    size_t url;
-    unsigned status;
+    size_t url;          /* index of the peer URL that was used */
+    unsigned status;     /* 0: no response */
     uint64_t cluster_id; /* of the response */
 };
 
@@ -34,7 +34,7 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
     struct post *post = ctx;
     post->status = status;
-    post->cluster_id = peers__responding_cluster(call);
+    post->cluster_id = peers__response_cluster_id(call);
 }
 
 static void on_body(struct http_call *, struct slice bytes, void *ctx)
@@ -44,9 +44,9 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
     buf_append(&post->response, bytes.data, MIN(bytes.len, room));
 }
 
-/* Compatibility: supervisors match upstream's messages exactly. */
-void peers__log_ignored(const struct peers *peers, raft_id to, uint64_t cluster_id,
-                        struct slice body)
+/* Logs a response with status 412. Compatibility: supervisors match upstream's messages exactly. */
+void peers__log_precondition_failed(const struct peers *peers, raft_id to, uint64_t cluster_id,
+                                    struct slice body)
 {
     struct slice text;
     slice_split(body, '\n', &text);
@@ -60,8 +60,8 @@ void peers__log_ignored(const struct peers *peers, raft_id to, uint64_t cluster_
     }
 }
 
-/* Source: rafthttp's checkPostResponse. */
-static void explain(struct post *post, const char *error, struct errbuf *why)
+/* Sets `why` for a failed POST, and logs status 412. Source: rafthttp's checkPostResponse. */
+static void describe_failure(struct post *post, const char *error, struct errbuf *why)
 {
     struct peers *peers = post->peer->peers;
     struct slice text = buf_slice(&post->response);
@@ -74,14 +74,14 @@ static void explain(struct post *post, const char *error, struct errbuf *why)
             text.len--;
         }
         errf(why, ERR_INVALID, "%.*s", (int)text.len, (const char *)text.data);
-        peers__log_ignored(peers, post->peer->id, post->cluster_id, text);
+        peers__log_precondition_failed(peers, post->peer->id, post->cluster_id, text);
     } else {
         errf(why, ERR_INVALID, "unexpected http status %s while posting to \"/raft\"",
              http1_status_text(post->status));
     }
 }
 
-static bool is_streaming(const struct peer *peer)
+static bool has_both_streams(const struct peer *peer)
 {
     for (unsigned kind = 0; kind < PEER_STREAM_COUNT; kind++) {
         if (peer->out[kind].request == NULL) {
@@ -96,22 +96,22 @@ static void on_end(struct http_call *, enum err err, const char *error, void *ct
     struct post *post = ctx;
     struct peer *peer = post->peer;
     bool is_sent = err == ERR_OK && post->status == 204;
-    bool was_removed = post->status == 403;
+    bool was_removed = post->status == 403; /* This member was removed from the cluster. */
     if (is_sent) {
         peer->posts.is_peer_down = false;
         peer__activate(peer);
         metric_add(peer->metrics->sent_bytes, (double)post->body.len);
     } else {
         struct errbuf why;
-        explain(post, error, &why);
+        describe_failure(post, error, &why);
         peer__url_failed(peer, post->url);
         /* While both streams are open, the failure is ignored: the request may have gone to the peer's previous
          * process, and the streams report failures of the current one. A report would only make Raft resend the
          * entries in flight on them, which the peer rejects anyway if it lacks the posted ones. */
-        if (!is_streaming(peer)) {
+        if (!has_both_streams(peer)) {
             peer__deactivate(peer, "write", "pipeline", why.text);
             peer->posts.is_peer_down = true;
-            peer__unreachable(peer);
+            peer__mark_unreachable(peer);
         }
         metric_add(peer->metrics->sent_failures, 1);
     }
@@ -119,7 +119,7 @@ static void on_end(struct http_call *, enum err err, const char *error, void *ct
     post_free(post);
     start_next(peer);
     if (peer->posts.waiting_count == 0) {
-        peer__drained(peer);
+        peer__report_drained(peer);
     }
     if (was_removed) {
         peer__report_removed(peer);
@@ -128,12 +128,12 @@ static void on_end(struct http_call *, enum err err, const char *error, void *ct
 
 static const struct http_call_handler handler = {.head = on_head, .body = on_body, .end = on_end};
 
-static void start(struct post *post)
+static void start_post(struct post *post)
 {
     struct peer *peer = post->peer;
     struct peers *peers = peer->peers;
     struct http_field fields[PEER_FIELDS_MAX];
-    size_t count = peers__fields(peers, fields);
+    size_t count = peers__common_headers(peers, fields);
     fields[count++] = (struct http_field){SLICE("Content-Type"), SLICE("application/protobuf")};
     post->url = peer->url;
     struct http_call_options options = {
@@ -143,10 +143,11 @@ static void start(struct post *post)
         .fields = fields,
         .field_count = count,
         .body = buf_slice(&post->body),
-        /* With the peer's own stream up, the pipeline may carry all messages for long, as behind a firewall. A TLS
-         * handshake for each would saturate both members. */
+        /* Keep the connection alive if this member can dial the peer. If the peer cannot dial back, as behind a
+         * firewall, the pipeline carries all messages for long, and a TLS handshake for each would saturate both
+         * members. */
         .keep_alive = peers_streams(peers, peer->id).is_dialed,
-        .connect_ns = peers__dial_ns(peers),
+        .connect_ns = peers__connect_timeout_ns(peers),
         .silence_ns = peers->options.read_timeout_ns,
         .handler = &handler,
         .ctx = post,
@@ -162,10 +163,11 @@ static void start_next(struct peer *peer)
         posts->waiting_count--;
         posts->running_count++;
         list_add_tail(&posts->running, &post->link);
-        start(post);
+        start_post(post);
     }
 }
 
+/* Queues a message. Returns false, and drops it, if the queue is full. */
 bool peer_posts__send(struct peer *peer, const struct raft_message *message)
 {
     struct peer_posts *posts = &peer->posts;

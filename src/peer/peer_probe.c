@@ -16,7 +16,8 @@
 
 /* ---- probing ---------------------------------------------------------------------------------- */
 
-static void report(struct peer *peer)
+/* Periodically logs an unhealthy peer or a high clock drift, and records the round trip in the histogram. */
+static void report_if_due(struct peer *peer)
 {
     struct peer_probe *probe = &peer->probe;
     struct peers *peers = peer->peers;
@@ -41,21 +42,23 @@ static void report(struct peer *peer)
     histogram_observe(peer->metrics->round_trip, (double)probe->round_trip_ns / (double)NS_PER_SEC);
 }
 
-static FALLIBLE parse_response(struct peer *peer, struct errbuf *why)
+/* Parses {"OK":true,"Now":"<time>"}, and updates the smoothed round trip and the clock drift. The peer is assumed to
+ * have read its clock half a round trip ago. */
+static FALLIBLE measure_from_response(struct peer *peer, struct errbuf *why)
 {
     struct peer_probe *probe = &peer->probe;
     struct peers_options *options = &peer->peers->options;
     struct arena arena;
     struct json *json = NULL;
-    wall_ns theirs = 0;
+    wall_ns peer_time = 0;
     arena_init(&arena);
     enum err err = json_parse(&arena, buf_slice(&probe->response), &json, why);
     if (err == ERR_OK && !json_bool_or(json_get(json, "OK"), false)) {
         err = errf(why, ERR_INVALID, "the peer reports that it is unhealthy");
     }
     if (err == ERR_OK &&
-        (go_parse_time(json_string_or(json_get(json, "Now"), SLICE_EMPTY), &theirs) != ERR_OK ||
-         theirs < 0)) {
+        (go_parse_time(json_string_or(json_get(json, "Now"), SLICE_EMPTY), &peer_time) != ERR_OK ||
+         peer_time < 0)) {
         err = errf(why, ERR_INVALID,
                    "the peer's response to a health probe has an invalid timestamp");
     }
@@ -65,7 +68,7 @@ static FALLIBLE parse_response(struct peer *peer, struct errbuf *why)
         bool is_first = probe->round_trip_ns == 0;
         probe->round_trip_ns = is_first ? took : (probe->round_trip_ns * 7 + took) / 8;
         probe->clock_ahead_ns =
-            env_now_wall(options->env) - theirs - (int64_t)(probe->round_trip_ns / 2);
+            env_now_wall(options->env) - peer_time - (int64_t)(probe->round_trip_ns / 2);
     }
     return err;
 }
@@ -83,25 +86,26 @@ static void on_end(struct http_call *, enum err err, const char *error, void *ct
     struct peer_probe *probe = &peer->probe;
     probe->call = NULL;
     if (err == ERR_OK) {
-        err = parse_response(peer, &probe->why);
+        err = measure_from_response(peer, &probe->why);
     } else {
         errf(&probe->why, err, "%s", error);
     }
     probe->is_healthy = err == ERR_OK;
     peer_health__probed(peer);
-    /* The minimum of the last two probes filters out a handshake, or a single delay at either end. */
+    /* Export the minimum of the last two round trips, which filters out a handshake or a single delay at either end.
+     * It is 0 if either probe failed. */
     uint64_t took = err == ERR_OK ? loop_now(peer->peers->options.loop) - probe->sent_at : 0;
     metric_set(peer->metrics->recent_round_trip,
                (double)MIN(took, probe->last_ns) / (double)NS_PER_SEC);
     probe->last_ns = took;
-    report(peer);
+    report_if_due(peer);
 }
 
 static const struct http_call_handler handler = {.body = on_body, .end = on_end};
 
 /* Returns the probe interval, which is also a probe's timeout: shorter than the read timeout, normally by a
  * second. */
-static uint64_t interval(const struct peers *peers)
+static uint64_t probe_interval_ns(const struct peers *peers)
 {
     uint64_t limit = peers->options.read_timeout_ns;
     return limit > 2 * NS_PER_SEC ? limit - NS_PER_SEC : limit / 2;
@@ -117,8 +121,8 @@ static void on_timer(struct timer *timer)
         .method = "GET",
         .path = "/raft/probing",
         .keep_alive = true, /* A TLS handshake per probe would be most of an idle cluster's work. */
-        .connect_ns = peers__dial_ns(peers),
-        .total_ns = interval(peers),
+        .connect_ns = peers__connect_timeout_ns(peers),
+        .total_ns = probe_interval_ns(peers),
         .handler = &handler,
         .ctx = peer,
     };
@@ -126,7 +130,8 @@ static void on_timer(struct timer *timer)
     buf_reset(&probe->response);
     probe->sent_at = loop_now(peers->options.loop);
     probe->call = http_call_start(peers->client, &options);
-    timer_start(peers->options.loop, timer, probe->sent_at + interval(peers) + NS_PER_MS);
+    /* Start the next probe just after this one would time out, so that probes never overlap. */
+    timer_start(peers->options.loop, timer, probe->sent_at + probe_interval_ns(peers) + NS_PER_MS);
 }
 
 void peer_probe__init(struct peer *peer)
@@ -138,7 +143,8 @@ void peer_probe__start(struct peer *peer)
 {
     mono_ns now = loop_now(peer->peers->options.loop);
     peer->probe.report_at = now + REPORT_FIRST_NS;
-    timer_start(peer->peers->options.loop, &peer->probe.timer, now + interval(peer->peers));
+    timer_start(peer->peers->options.loop, &peer->probe.timer,
+                now + probe_interval_ns(peer->peers));
 }
 
 void peer_probe__stop(struct peer *peer)

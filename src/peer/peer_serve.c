@@ -1,4 +1,9 @@
-/* Requests of other members at the peer port, and the checks before they are served.
+/* Serves the requests of other members at the peer port:
+ *
+ *   GET  /raft/stream/{msgapp,message}/<id>   opens a stream, on which this member then sends (peer_out.c)
+ *   POST /raft                                one message of the peer's pipeline
+ *   POST /raft/snapshot                       a snapshot; a GET returns the offset to resume at (peer_snapshot_in.c)
+ *        /raft/probing                        a health probe (peer_probe.c)
  *
  * Source: rafthttp's http.go: the order of the checks, the statuses, the texts. */
 #include "peer/peers_priv.h"
@@ -19,8 +24,8 @@ struct inbound {
 
 /* ---- responses --------------------------------------------------------------------------------- */
 
-void peers__refuse(const struct peers *peers, struct http_request *request, unsigned status,
-                   const char *text)
+void peers__reply_error(const struct peers *peers, struct http_request *request, unsigned status,
+                        const char *text)
 {
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("text/plain; charset=utf-8")},
@@ -29,19 +34,22 @@ void peers__refuse(const struct peers *peers, struct http_request *request, unsi
         {SLICE("X-Server-Version"), slice_str(peers->options.version)},
     };
     const char *body = arena_printf(http_arena(request), "%s\n", text);
+    /* Only the response to a stream request has the last field, X-Server-Version. */
     bool is_stream = slice_eq_str(http_method(request), "GET");
     http_reply(request, status, fields, is_stream ? 4 : 3, slice_str(body));
 }
 
-/* Status 410 stops the sender. */
-static void refuse_removed(const struct peers *peers, struct http_request *request, raft_id from)
+/* Responds with status 410, which tells the sender that it was removed from the cluster, and makes it stop. */
+static void reject_removed_sender(const struct peers *peers, struct http_request *request,
+                                  raft_id from)
 {
     LOG_WARN(&peers->log, "rejected stream from remote peer because it was removed",
              log_str("local-member-id", peers->id_text), log_hex("remote-peer-id-from", from));
-    peers__refuse(peers, request, 410, "removed member");
+    peers__reply_error(peers, request, 410, "removed member");
 }
 
-static bool has_method(struct http_request *request, const char *method)
+/* Returns true if the request has this method. Otherwise it responds with status 405. */
+static bool require_method(struct http_request *request, const char *method)
 {
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("text/plain; charset=utf-8")},
@@ -83,7 +91,7 @@ static bool is_compatible(const struct peers *peers, const struct http_request *
 
 /* Returns true if the sender's version is compatible and its cluster ID matches. Otherwise it rejects the
  * request. */
-static bool is_of_cluster(struct peers *peers, struct http_request *request)
+static bool require_same_cluster(struct peers *peers, struct http_request *request)
 {
     struct slice from = SLICE_EMPTY;
     struct slice version = SLICE_EMPTY;
@@ -98,7 +106,7 @@ static bool is_of_cluster(struct peers *peers, struct http_request *request)
                  log_str("local-member-server-version", peers->options.version),
                  log_slice("remote-peer-server-name", from),
                  log_slice("remote-peer-server-version", version));
-        peers__refuse(peers, request, 412, "incompatible version");
+        peers__reply_error(peers, request, 412, "incompatible version");
         return false;
     }
     if (!slice_eq_str(cluster, peers->cluster_text)) {
@@ -108,12 +116,13 @@ static bool is_of_cluster(struct peers *peers, struct http_request *request)
                  log_slice("remote-peer-server-name", from),
                  log_slice("remote-peer-server-version", version),
                  log_slice("remote-peer-cluster-id", cluster));
-        peers__refuse(peers, request, 412, "cluster ID mismatch");
+        peers__reply_error(peers, request, 412, "cluster ID mismatch");
         return false;
     }
     return true;
 }
 
+/* Registers a sender that is not in the local membership yet (a remote, see peers.h), so that it can get responses. */
 static void remember_remote(struct peers *peers, struct http_request *request, raft_id from)
 {
     struct slice urls = SLICE_EMPTY;
@@ -122,7 +131,8 @@ static void remember_remote(struct peers *peers, struct http_request *request, r
     }
 }
 
-/* An etcd.c that reports no upstream dialect has no protocol number either. Only its dial reveals that, because its
+/* Determines from a stream request which implementation the peer runs. An etcd.c that does not send
+ * PEER_UPSTREAM_FIELD predates protocol numbers, and is refused. Only its stream request reveals that, because its
  * responses look like upstream's. */
 static struct peer_release release_of_dial(const struct http_request *request)
 {
@@ -139,6 +149,7 @@ static struct peer_release release_of_dial(const struct http_request *request)
     return release;
 }
 
+/* Updates the peer's recorded release from the request. `dialed` is NULL unless it is a stream request. */
 static void identify_sender(struct peer *peer, const struct peer_release *dialed,
                             const struct http_request *request)
 {
@@ -151,7 +162,7 @@ static void identify_sender(struct peer *peer, const struct peer_release *dialed
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-static bool kind_of(struct slice name, enum peer_stream_kind *out)
+static bool parse_stream_kind(struct slice name, enum peer_stream_kind *out)
 {
     *out = slice_eq_str(name, "msgapp") ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE;
     return *out == PEER_STREAM_MSGAPP || slice_eq_str(name, "message");
@@ -165,22 +176,23 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
     raft_id from;
     struct slice name;
     struct slice to = SLICE_EMPTY;
-    if (!has_method(request, "GET") || !is_of_cluster(peers, request)) {
+    if (!require_method(request, "GET") || !require_same_cluster(peers, request)) {
         return;
     }
     struct slice id = slice_split(path, '/', &name);
-    if (id.data == NULL || !kind_of(name, &kind) || memchr(id.data, '/', id.len) != NULL) {
-        peers__refuse(peers, request, 404, "invalid path");
+    if (id.data == NULL || !parse_stream_kind(name, &kind) ||
+        memchr(id.data, '/', id.len) != NULL) {
+        peers__reply_error(peers, request, 404, "invalid path");
         return;
     }
     if (slice_hex_to_u64(id, &from) != ERR_OK) {
         LOG_WARN(&peers->log, "failed to parse path into ID",
                  log_str("local-member-id", peers->id_text), log_slice("path", id));
-        peers__refuse(peers, request, 404, "invalid from");
+        peers__reply_error(peers, request, 404, "invalid from");
         return;
     }
     if (hooks->is_removed(hooks->ctx, from)) {
-        refuse_removed(peers, request, from);
+        reject_removed_sender(peers, request, from);
         return;
     }
     remember_remote(peers, request, from);
@@ -189,14 +201,14 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
         LOG_WARN(&peers->log, "failed to find remote peer in cluster",
                  log_str("local-member-id", peers->id_text), log_hex("remote-peer-id-from", from),
                  log_str("cluster-id", peers->cluster_text));
-        peers__refuse(peers, request, 404, "error sender not found");
+        peers__reply_error(peers, request, 404, "error sender not found");
         return;
     }
     if (!http_header(request, "X-Raft-To", &to) || !slice_eq_str(to, peers->id_text)) {
         LOG_WARN(&peers->log, "ignored streaming request; ID mismatch",
                  log_str("local-member-id", peers->id_text), log_slice("remote-peer-id-header", to),
                  log_hex("remote-peer-id-from", from), log_str("cluster-id", peers->cluster_text));
-        peers__refuse(peers, request, 412, "to field mismatch");
+        peers__reply_error(peers, request, 412, "to field mismatch");
         return;
     }
     const struct peer_release dialed = release_of_dial(request);
@@ -208,7 +220,7 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
     }
     identify_sender(peer, &dialed, request);
     if (peer->release.family == PEER_REFUSED) {
-        peers__refuse(peers, request, 412, PEER_REFUSED_TEXT);
+        peers__reply_error(peers, request, 412, PEER_REFUSED_TEXT);
         return;
     }
     peer_out__attach(&peer->out[kind], request);
@@ -216,7 +228,8 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
 
 /* ---- the pipeline ---------------------------------------------------------------------------- */
 
-struct posted {
+/* The context of on_message(). */
+struct delivery {
     struct peers *peers;
     const struct http_request *request;
     bool is_accepted;
@@ -224,36 +237,38 @@ struct posted {
 
 static void on_message(void *ctx, const struct raft_message *message, size_t len)
 {
-    struct posted *posted = ctx;
-    struct peers *peers = posted->peers;
+    struct delivery *delivery = ctx;
+    struct peers *peers = delivery->peers;
     struct peer *peer = peers__find(peers, message->from);
     if (peer != NULL) {
         metric_add(peer->metrics->received_bytes, (double)len);
-        /* A forwarded proposal names its origin, but the request describes the forwarder. */
+        /* Identify the peer only if it sent the request itself: in a forwarded proposal, `from` is the origin. */
         struct slice sender;
-        if (http_header(posted->request, "X-Server-From", &sender) &&
+        if (http_header(delivery->request, "X-Server-From", &sender) &&
             slice_eq_str(sender, peer->id_text)) {
-            identify_sender(peer, NULL, posted->request);
+            identify_sender(peer, NULL, delivery->request);
         }
     }
-    posted->is_accepted = peers__accepts(peers, message);
-    if (posted->is_accepted) {
+    delivery->is_accepted = peers__accepts(peers, message);
+    if (delivery->is_accepted) {
         peers->options.hooks.message(peers->options.hooks.ctx, message);
     }
 }
 
-/* Compatibility: a message for another member, or of a removed one, gets 500, although upstream's
- * code intends 403, which the sender would take for its own removal. */
-static void take_message(struct peers *peers, struct http_request *request, struct slice body)
+/* Decodes the body of a POST /raft, passes the message to the server, and responds.
+ *
+ * Compatibility: a message for another member, or from a removed one, gets 500, although upstream's code intends
+ * 403, which the sender would take for its own removal. */
+static void deliver_and_reply(struct peers *peers, struct http_request *request, struct slice body)
 {
-    struct posted posted = {.peers = peers, .request = request, .is_accepted = true};
+    struct delivery delivery = {.peers = peers, .request = request, .is_accepted = true};
     struct errbuf why;
-    if (peer_decode_bare(body, on_message, &posted, &why) != ERR_OK) {
+    if (peer_decode_bare(body, on_message, &delivery, &why) != ERR_OK) {
         LOG_WARN(&peers->log, "failed to unmarshal Raft message",
                  log_str("local-member-id", peers->id_text), log_error(why.text));
-        peers__refuse(peers, request, 400, "error unmarshalling raft message");
-    } else if (!posted.is_accepted) {
-        peers__refuse(peers, request, 500, "error processing raft message");
+        peers__reply_error(peers, request, 400, "error unmarshalling raft message");
+    } else if (!delivery.is_accepted) {
+        peers__reply_error(peers, request, 500, "error processing raft message");
     } else {
         const struct http_field field = {SLICE("X-Etcd-Cluster-Id"),
                                          slice_str(peers->cluster_text)};
@@ -261,6 +276,7 @@ static void take_message(struct peers *peers, struct http_request *request, stru
     }
 }
 
+/* Frees `inbound`, and returns its request, which still needs a response. */
 static struct http_request *inbound_free(struct inbound *inbound)
 {
     struct http_request *request = inbound->request;
@@ -272,14 +288,14 @@ static struct http_request *inbound_free(struct inbound *inbound)
 }
 
 /* Buffers part of a body. Beyond INBOUND_BYTES_MAX, it rejects the request, frees `inbound` and returns false. */
-static bool gather(struct inbound *inbound, struct slice bytes)
+static bool buffer_body(struct inbound *inbound, struct slice bytes)
 {
     struct peers *peers = inbound->peers;
     if (bytes.len > INBOUND_BYTES_MAX - peers->inbound_bytes) {
         LOG_WARN(&peers->log, "failed to read Raft message",
                  log_str("local-member-id", peers->id_text),
                  log_error("too many message bytes are in flight"));
-        peers__refuse(peers, inbound_free(inbound), 400, "error reading raft message");
+        peers__reply_error(peers, inbound_free(inbound), 400, "error reading raft message");
         return false;
     }
     peers->inbound_bytes += bytes.len;
@@ -291,20 +307,20 @@ static void on_body(struct http_request *request, struct slice bytes, bool is_la
 {
     struct inbound *inbound = ctx;
     struct peers *peers = inbound->peers;
-    if (gather(inbound, bytes) && is_last) {
+    if (buffer_body(inbound, bytes) && is_last) {
         struct buf body = inbound->body;
         peers->inbound_bytes -= body.len;
         inbound->body = (struct buf){0};
         inbound_free(inbound);
-        take_message(peers, request, buf_slice(&body));
+        deliver_and_reply(peers, request, buf_slice(&body));
         buf_fini(&body);
     }
 }
 
-static void on_gone(struct http_request *, bool gone, void *ctx)
+static void on_connection_closed(struct http_request *, bool is_closed, void *ctx)
 {
     struct inbound *inbound = ctx;
-    if (gone) {
+    if (is_closed) {
         http_reply_error(inbound_free(inbound), 400, "error reading raft message");
     }
 }
@@ -313,7 +329,7 @@ static void serve_post(struct peers *peers, struct http_request *request, bool i
 {
     struct slice text = SLICE_EMPTY;
     raft_id from = RAFT_NONE;
-    if (!has_method(request, "POST") || !is_of_cluster(peers, request)) {
+    if (!require_method(request, "POST") || !require_same_cluster(peers, request)) {
         return;
     }
     if (http_header(request, "X-Server-From", &text) && slice_hex_to_u64(text, &from) == ERR_OK) {
@@ -323,17 +339,18 @@ static void serve_post(struct peers *peers, struct http_request *request, bool i
         peers__serve_snapshot(peers, request, from);
         return;
     }
+    /* Deliver immediately if the whole body has arrived, and otherwise buffer it. */
     if (!http_body_is_open(request)) {
-        take_message(peers, request, http_body(request));
+        deliver_and_reply(peers, request, http_body(request));
         return;
     }
     struct inbound *inbound = NEW(struct inbound);
     inbound->peers = peers;
     inbound->request = request;
     list_add_tail(&peers->inbound, &inbound->link);
-    if (gather(inbound, http_body(request))) {
+    if (buffer_body(inbound, http_body(request))) {
         http_on_body(request, on_body, inbound);
-        http_on_gone(request, on_gone, inbound);
+        http_on_gone(request, on_connection_closed, inbound);
     }
 }
 
@@ -341,7 +358,7 @@ void peers__drop_inbound(struct peers *peers)
 {
     while (!list_empty(&peers->inbound)) {
         struct inbound *inbound = CONTAINER_OF(peers->inbound.next, struct inbound, link);
-        peers__refuse(peers, inbound_free(inbound), 503, "the member is stopping");
+        peers__reply_error(peers, inbound_free(inbound), 503, "the member is stopping");
     }
 }
 
@@ -349,6 +366,7 @@ void peers__drop_inbound(struct peers *peers)
 
 #define STREAM_PREFIX "/raft/stream/"
 
+/* Returns true for the requests that the HTTP server must pass on before their body is complete. */
 bool peers_is_early(const struct peers *, const struct http_request *request)
 {
     return slice_eq_str(http_path(request), "/raft") ||
@@ -369,9 +387,9 @@ bool peers_serve(struct peers *peers, struct http_request *request)
         peers__serve_probe(peers, request);
     } else if (is_snapshot && !peers->is_stopped && http_query(request).len > 0 &&
                slice_eq_str(http_method(request), "GET")) {
-        peers__serve_arrived(peers, request);
+        peers__serve_resume_offset(peers, request);
     } else if (peers->is_stopped) {
-        peers__refuse(peers, request, 503, "the member is stopping");
+        peers__reply_error(peers, request, 503, "the member is stopping");
     } else if (is_post) {
         serve_post(peers, request, is_snapshot);
     } else {

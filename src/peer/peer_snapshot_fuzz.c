@@ -266,7 +266,8 @@ static void check_valid_transfer_succeeds(struct sender *sender)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct sender sender = {.world = peer_world_new()};
-    sender.world->hosts[1].peers->snapshot_kept_min = 1024; /* so that this one can be resumed */
+    /* so that this one can be resumed */
+    sender.world->hosts[1].peers->snapshot_resume_bytes_min = 1024;
     buf_append_slice(&sender.transfer, valid_transfer());
     for (size_t i = 0; i + 4 <= size && i < 4 * OPERATIONS_MAX; i += 4) {
         operate(&sender, (enum operation)(data[i] % OP_COUNT), get_le16(data + i + 1), data[i + 3]);

@@ -246,10 +246,10 @@ TEST(peer_snapshot, what_has_come_is_kept_for_a_sender_that_is_away_and_not_for_
     assert_true(send(&sender));
     run_until_arrived(&sender, 17 << 20);
     peer_world_stop(sender.w, 0);
-    peer_world_run(sender.w, PEER_SNAPSHOT_KEPT_NS / 2);
+    peer_world_run(sender.w, PEER_SNAPSHOT_RESUME_NS / 2);
     assert_int_equal(files_of(to->disk), 1);
     assert_false(peers_is_idle(to->peers));
-    peer_world_run(sender.w, PEER_SNAPSHOT_KEPT_NS);
+    peer_world_run(sender.w, PEER_SNAPSHOT_RESUME_NS);
     assert_int_equal(files_of(to->disk), 0);
     assert_int_equal(to->snapshot_index, 0);
     assert_true(peers_is_idle(to->peers));

@@ -1,5 +1,13 @@
 /* The list of peers, their metrics and releases, and the choice of a connection for each outgoing message.
- * peers_priv.h lists the other parts of the transport. */
+ * peers_priv.h lists the other parts of the transport.
+ *
+ * A peer is in one of three states:
+ *
+ *   remote    known only from its own requests, not from the membership; never dialed, and expires when idle
+ *   member    added by peers_add(), which also converts a remote; dialed and probed
+ *   retired   removed or expired; freed at the end of the loop iteration, since its callbacks may be running
+ *
+ * Independently, a peer is active, as in rafthttp, from a successful exchange until the next failure. */
 #include "peer/peers_priv.h"
 
 #include "base/text/url.h"
@@ -26,38 +34,39 @@ static const double round_trip_bounds[] = {0.0001, 0.0002, 0.0004, 0.0008, 0.001
 
 static const double snapshot_bounds[] = {0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8, 25.6, 51.2};
 
-static void add_arrival_metrics(struct peers *peers)
+static void add_snapshot_save_metrics(struct peers *peers)
 {
     static const double sync_bounds[] = {0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064,
                                          0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192};
     peers->group = metrics_group_new(peers->options.metrics);
-    peers->arrival_sync = metrics_histogram(peers->group, "etcd_snap_db_fsync_duration_seconds",
-                                            "The latency distributions of fsyncing .snap.db file",
-                                            "", sync_bounds, ARRAY_LEN(sync_bounds));
-    peers->arrival_save =
+    peers->snapshot_fsync_seconds =
+        metrics_histogram(peers->group, "etcd_snap_db_fsync_duration_seconds",
+                          "The latency distributions of fsyncing .snap.db file", "", sync_bounds,
+                          ARRAY_LEN(sync_bounds));
+    peers->snapshot_save_seconds =
         metrics_histogram(peers->group, "etcd_snap_db_save_total_duration_seconds",
                           "The total latency distributions of v3 snapshot save", "",
                           snapshot_bounds, ARRAY_LEN(snapshot_bounds));
 }
 
-/* `way`: "send" or "receive". */
-static struct snapshot_metrics snapshot_metrics(struct metrics *registry, const char *way,
+/* `direction`: "send" or "receive". */
+static struct snapshot_metrics snapshot_metrics(struct metrics *registry, const char *direction,
                                                 const char *labels)
 {
     char name[96];
     char help[96];
     struct snapshot_metrics m;
-    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_inflights_total", way);
-    snprintf(help, sizeof(help), "Total number of inflight snapshot %ss", way);
+    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_inflights_total", direction);
+    snprintf(help, sizeof(help), "Total number of inflight snapshot %ss", direction);
     m.inflight = metrics_gauge(registry, name, help, labels);
-    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_success", way);
-    snprintf(help, sizeof(help), "Total number of successful snapshot %ss", way);
+    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_success", direction);
+    snprintf(help, sizeof(help), "Total number of successful snapshot %ss", direction);
     m.successes = metrics_counter(registry, name, help, labels);
-    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_failures", way);
-    snprintf(help, sizeof(help), "Total number of snapshot %s failures", way);
+    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_failures", direction);
+    snprintf(help, sizeof(help), "Total number of snapshot %s failures", direction);
     m.failures = metrics_counter(registry, name, help, labels);
-    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_total_duration_seconds", way);
-    snprintf(help, sizeof(help), "Total latency distributions of v3 snapshot %ss", way);
+    snprintf(name, sizeof(name), "etcd_network_snapshot_%s_total_duration_seconds", direction);
+    snprintf(help, sizeof(help), "Total latency distributions of v3 snapshot %ss", direction);
     m.seconds = metrics_histogram(registry, name, help, labels, snapshot_bounds,
                                   ARRAY_LEN(snapshot_bounds));
     return m;
@@ -68,11 +77,11 @@ void peers__snapshot_begins(struct snapshot_metrics *metrics)
     metric_add(metrics->inflight, 1);
 }
 
-void peers__snapshot_ends(struct snapshot_metrics *metrics, bool is_whole, uint64_t took_ns)
+void peers__snapshot_ends(struct snapshot_metrics *metrics, bool is_success, uint64_t took_ns)
 {
     metric_add(metrics->inflight, -1);
-    metric_add(is_whole ? metrics->successes : metrics->failures, 1);
-    if (is_whole) {
+    metric_add(is_success ? metrics->successes : metrics->failures, 1);
+    if (is_success) {
         histogram_observe(metrics->seconds, (double)took_ns / (double)NS_PER_SEC);
     }
 }
@@ -193,7 +202,7 @@ static void peer_free(struct peer *peer)
 
 void peer__activate(struct peer *peer)
 {
-    if (!peer->is_active && !peer->is_gone) {
+    if (!peer->is_active && !peer->is_retired) {
         peer->is_active = true;
         peer->active_since = loop_now(peer->peers->options.loop);
         metric_set(peer->metrics->active, 1);
@@ -222,14 +231,14 @@ void peer__deactivate(struct peer *peer, const char *action, const char *source,
              log_str("peer-id", peer->id_text), log_error(text.text));
 }
 
-/* The report to Raft is deferred, because Raft may be in the middle of sending this message. */
-void peer__unreachable(struct peer *peer)
+/* Schedules hooks.report_unreachable. The call is deferred, because Raft may be in the middle of sending a message. */
+void peer__mark_unreachable(struct peer *peer)
 {
     peer->is_unreachable = true;
     loop_task_add(peer->peers->options.loop, LOOP_INPUT, &peer->peers->report_task);
 }
 
-void peer__drained(struct peer *peer)
+void peer__report_drained(struct peer *peer)
 {
     const struct peers *peers = peer->peers;
     if (peers->options.hooks.room != NULL && !peers->is_stopped) {
@@ -237,6 +246,7 @@ void peer__drained(struct peer *peer)
     }
 }
 
+/* Switches to the peer's next URL, unless another failure of `url` has already done so. */
 void peer__url_failed(struct peer *peer, size_t url)
 {
     if (peer->url == url) {
@@ -255,7 +265,8 @@ static struct peer *next_unreachable(const struct peers *peers)
     return NULL;
 }
 
-/* The hooks may add and remove peers. */
+/* Calls the hook for each marked peer. The search restarts after each call, because the hook may add and remove
+ * peers. */
 static void report_unreachable_peers(struct task *task)
 {
     struct peers *peers = CONTAINER_OF(task, struct peers, report_task);
@@ -303,19 +314,21 @@ void peers_add(struct peers *peers, raft_id id, const char *const *urls, size_t 
              log_strs("remote-peer-urls", urls, url_count));
 }
 
-static void remote_renew(struct peer *peer)
+static void postpone_expiry(struct peer *peer)
 {
     struct loop *loop = peer->peers->options.loop;
     timer_start(loop, &peer->expiry, loop_now(loop) + REMOTE_IDLE_NS);
 }
 
+/* Registers an unknown sender as a remote, or postpones the expiry of an existing remote. `urls` is its X-PeerURLs
+ * header. */
 void peers__add_remote(struct peers *peers, raft_id id, struct slice urls)
 {
     struct arena arena;
     struct url_list list;
     struct peer *known = peers__find(peers, id);
     if (known != NULL && known->is_remote && !peers->is_stopped) {
-        remote_renew(known);
+        postpone_expiry(known);
     }
     if (peers->is_stopped || peers->remote_count == REMOTES_MAX || id == RAFT_NONE ||
         id == peers->options.member_id || known != NULL) {
@@ -327,7 +340,7 @@ void peers__add_remote(struct peers *peers, raft_id id, struct slice urls)
         struct peer *peer = peer_new(peers, id, texts, list.count);
         peer->is_remote = true;
         peers->remote_count++;
-        remote_renew(peer);
+        postpone_expiry(peer);
         LOG_INFO(&peers->log, "added new remote peer", log_str("local-member-id", peers->id_text),
                  log_str("remote-peer-id", peer->id_text),
                  log_strs("remote-peer-urls", texts, list.count));
@@ -360,7 +373,7 @@ static void retire(struct peer *peer)
     set_inactive(peer);
     metric_set(peer->metrics->known, 0);
     peers->remote_count -= peer->is_remote;
-    peer->is_gone = true;
+    peer->is_retired = true;
     peer_stop(peer);
     list_del(&peer->link);
     list_add_tail(&peers->retired, &peer->link);
@@ -374,7 +387,7 @@ static void remote_on_expiry(struct timer *timer)
     struct peer *peer = CONTAINER_OF(timer, struct peer, expiry);
     ASSERT(peer->is_remote);
     if (peer->out[PEER_STREAM_MESSAGE].request != NULL) {
-        remote_renew(peer);
+        postpone_expiry(peer);
     } else {
         retire(peer);
     }
@@ -433,17 +446,25 @@ struct peer_streams peers_streams(const struct peers *peers, raft_id id)
                                  .is_accepted = peer->out[PEER_STREAM_MESSAGE].request != NULL};
 }
 
-/* Returns false if an exchange other than a dial leaves the record as it is. Only etcd.c sends a report. */
-static bool infer_family(enum peer_family known, bool has_report, struct peer_release *release)
+/* Infers the peer's family (its implementation) from a response or a POST, which say less than the peer's own dial.
+ * Returns true if *release should replace the record, whose family is `known`:
+ *
+ *   evidence                         result             replaces
+ *   PEER_UPSTREAM_FIELD is present   PEER_ETCDC         only PEER_UNIDENTIFIED and PEER_REFUSED
+ *   absent, version x.y.0 >= 3.6     PEER_UNIDENTIFIED  only PEER_ETCDC
+ *   absent, any other version        PEER_UPSTREAM      any record */
+static bool infer_family_without_dial(enum peer_family known, bool has_dialect_header,
+                                      struct peer_release *release)
 {
-    /* After a partition, a peer's dial can come a second after its first message. But a late message may come from the
-     * peer's previous process, so a report does not replace what is known. */
-    if (has_report) {
+    /* Only etcd.c sends the header. Do not wait for the peer's dial, which can come a second later after a
+     * partition. But keep an existing identification, because a late message may come from the peer's previous
+     * process. */
+    if (has_dialect_header) {
         release->family = PEER_ETCDC;
         return known == PEER_UNIDENTIFIED || known == PEER_REFUSED;
     }
-    /* Only a dial distinguishes an upstream x.y.0 release from an etcd.c that must be refused. Mistaking the
-     * latter for upstream would replay its entries by the wrong rules. */
+    /* An old etcd.c, which must be refused, also reports such a version, and only its dial distinguishes it from
+     * upstream. Mistaking it for upstream would replay its entries by the wrong rules. */
     if (release->patch == 0 && version_cmp(release->version, (struct version){3, 6}) >= 0) {
         *release = (struct peer_release){.family = PEER_UNIDENTIFIED};
         return known == PEER_ETCDC;
@@ -452,6 +473,9 @@ static bool infer_family(enum peer_family known, bool has_report, struct peer_re
     return true;
 }
 
+/* Updates peer->release from the headers of an exchange, and calls the hooks. `version` and `upstream` are the
+ * values of X-Server-Version and PEER_UPSTREAM_FIELD, or empty. `dialed` is the release that the peer's stream
+ * request states, or NULL for any other exchange. */
 void peer__identify(struct peer *peer, const struct peer_release *dialed, struct slice version,
                     struct slice upstream)
 {
@@ -461,20 +485,22 @@ void peer__identify(struct peer *peer, const struct peer_release *dialed, struct
         return;
     }
     uint64_t dialect = 0;
-    bool has_report = slice_to_u64(upstream, &dialect) == ERR_OK && dialect <= UINT32_MAX;
-    if (has_report && dialect != 0 && hooks->upstream_reported != NULL) {
+    bool has_dialect_header = slice_to_u64(upstream, &dialect) == ERR_OK && dialect <= UINT32_MAX;
+    if (has_dialect_header && dialect != 0 && hooks->upstream_reported != NULL) {
         hooks->upstream_reported(hooks->ctx, (uint32_t)dialect);
     }
-    if (has_report && peer->is_outdated) {
+    /* Refuse an etcd.c whose protocol number is below PEER_PROTOCOL_MIN. */
+    if (has_dialect_header && peer->is_outdated) {
         release = (struct peer_release){.family = PEER_REFUSED};
-    } else if (dialed == NULL && !infer_family(peer->release.family, has_report, &release)) {
+    } else if (dialed == NULL &&
+               !infer_family_without_dial(peer->release.family, has_dialect_header, &release)) {
         return;
     }
     if (release.family == PEER_REFUSED && peer->release.family != PEER_REFUSED) {
         LOG_ERROR(&peer->peers->log, "refused a peer that runs an unsupported release",
                   log_str("local-member-id", peer->peers->id_text),
                   log_str("remote-peer-id", peer->id_text), log_error(PEER_REFUSED_TEXT));
-        /* The peer then dials again, and logs the reason of the refusal. */
+        /* Close the peer's streams, so that it dials again and logs the error response. */
         for (size_t i = 0; i < PEER_STREAM_COUNT; i++) {
             peer_out__stop(&peer->out[i]);
         }
@@ -494,40 +520,43 @@ struct peer_release peers_release(const struct peers *peers, raft_id id)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static void dropped(struct peer *peer, const struct raft_message *message, const char *way)
+static void report_dropped(struct peer *peer, const struct raft_message *message,
+                           const char *channel)
 {
     struct peers *peers = peer->peers;
-    peer__unreachable(peer);
+    peer__mark_unreachable(peer);
     metric_add(peer->metrics->sent_failures, 1);
     LOG_WARN(&peers->log, "dropped internal Raft message since sending buffer is full",
              log_str("message-type", raft_message_type_name(message->type)),
              log_str("local-member-id", peers->id_text), log_hex("from", message->from),
-             log_str("remote-peer-id", peer->id_text), log_str("remote-peer-name", way),
+             log_str("remote-peer-id", peer->id_text), log_str("remote-peer-name", channel),
              log_bool("remote-peer-active", peer->is_active));
 }
 
+/* Sends a message on the first channel that exists: the msgapp stream (only entries and proposals), the message
+ * stream, or the pipeline. */
 static void send_one(struct peer *peer, const struct raft_message *message)
 {
     struct peer_out *msgapp = &peer->out[PEER_STREAM_MSGAPP];
-    struct peer_out *plain = &peer->out[PEER_STREAM_MESSAGE];
+    struct peer_out *message_stream = &peer->out[PEER_STREAM_MESSAGE];
     /* An upstream member exits if it receives a MsgSnap without the database. */
     ASSERT(message->type != RAFT_MSG_SNAP);
     bool is_bulk = message->type == RAFT_MSG_APP || message->type == RAFT_MSG_PROP;
     if (is_bulk && msgapp->request != NULL) {
         if (!peer_out__send(msgapp, message)) {
-            dropped(peer, message, "streamMsgAppV2");
+            report_dropped(peer, message, "streamMsgAppV2");
         }
-    } else if (plain->request != NULL) {
-        if (!peer_out__send(plain, message)) {
-            dropped(peer, message, "streamMsg");
+    } else if (message_stream->request != NULL) {
+        if (!peer_out__send(message_stream, message)) {
+            report_dropped(peer, message, "streamMsg");
         }
     } else if (message->type == RAFT_MSG_APP && peer->posts.is_peer_down) {
-        /* A restarted peer would reject such appends late and out of order, and each rejection would
-         * make raft resend a window that is in flight. Heartbeats detect the peer's return. */
-        peer__unreachable(peer);
+        /* Drop appends to a peer that is down. After its restart it would reject them late and out of order, and
+         * each rejection would make Raft resend a window that is in flight. Heartbeats detect the peer's return. */
+        peer__mark_unreachable(peer);
         metric_add(peer->metrics->sent_failures, 1);
     } else if (!peer_posts__send(peer, message)) {
-        dropped(peer, message, "pipeline");
+        report_dropped(peer, message, "pipeline");
     }
 }
 
@@ -578,7 +607,7 @@ bool peers__accepts(struct peers *peers, const struct raft_message *message)
     return peers_release(peers, message->from).family != PEER_REFUSED;
 }
 
-void peers__received(struct peers *peers, const struct raft_message *message)
+void peers__deliver(struct peers *peers, const struct raft_message *message)
 {
     if (!peers->is_stopped && peers__accepts(peers, message)) {
         peers->options.hooks.message(peers->options.hooks.ctx, message);
@@ -592,6 +621,7 @@ void peer__report_removed(const struct peer *peer)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Returns the header that reports the dialect of the upstream members that this member knows of, or 0. */
 struct http_field peers__upstream_field(struct peers *peers)
 {
     const struct peers_hooks *hooks = &peers->options.hooks;
@@ -600,7 +630,7 @@ struct http_field peers__upstream_field(struct peers *peers)
     return (struct http_field){SLICE(PEER_UPSTREAM_FIELD), slice_str(peers->dialect_text)};
 }
 
-size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX])
+size_t peers__common_headers(struct peers *peers, struct http_field out[PEER_FIELDS_MAX])
 {
     size_t count = 0;
     out[count++] = (struct http_field){SLICE("X-Server-From"), slice_str(peers->id_text)};
@@ -615,7 +645,7 @@ size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]
     return count;
 }
 
-uint64_t peers__responding_cluster(const struct http_call *call)
+uint64_t peers__response_cluster_id(const struct http_call *call)
 {
     struct slice text;
     uint64_t id = 0;
@@ -625,14 +655,14 @@ uint64_t peers__responding_cluster(const struct http_call *call)
                : 0;
 }
 
-uint64_t peers__dial_ns(const struct peers *peers)
+uint64_t peers__connect_timeout_ns(const struct peers *peers)
 {
     return NS_PER_SEC + peers->options.election_timeout_ns;
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static char *join(const char *const *texts, size_t count)
+static char *join_with_commas(const char *const *texts, size_t count)
 {
     struct buf out = {0};
     for (size_t i = 0; i < count; i++) {
@@ -647,7 +677,7 @@ static char *join(const char *const *texts, size_t count)
 void peers_own_urls(struct peers *peers, const char *const *urls, size_t count)
 {
     mem_free(peers->own_urls);
-    peers->own_urls = join(urls, count);
+    peers->own_urls = join_with_commas(urls, count);
 }
 
 struct peers *peers_new(const struct peers_options *options)
@@ -657,7 +687,7 @@ struct peers *peers_new(const struct peers_options *options)
     peers->log = options->log;
     snprintf(peers->id_text, sizeof(peers->id_text), "%" PRIx64, options->member_id);
     snprintf(peers->cluster_text, sizeof(peers->cluster_text), "%" PRIx64, options->cluster_id);
-    peers->own_urls = join(options->own_urls, options->own_url_count);
+    peers->own_urls = join_with_commas(options->own_urls, options->own_url_count);
     peers->client = http_client_new(options->env, options->loop);
     http_client_use_tls(peers->client, options->tls);
     http_client_use_source(peers->client, options->local_address);
@@ -666,9 +696,9 @@ struct peers *peers_new(const struct peers_options *options)
     list_init(&peers->retired);
     list_init(&peers->inbound);
     list_init(&peers->snapshots);
-    list_init(&peers->arrivals);
-    add_arrival_metrics(peers);
-    peers->snapshot_kept_min = PEER_SNAPSHOT_KEPT_MIN;
+    list_init(&peers->incoming_snapshots);
+    add_snapshot_save_metrics(peers);
+    peers->snapshot_resume_bytes_min = PEER_SNAPSHOT_RESUME_BYTES_MIN;
     task_init(&peers->report_task, report_unreachable_peers);
     task_init(&peers->free_task, free_retired);
     return peers;
@@ -687,7 +717,7 @@ void peers_stop(struct peers *peers)
         LOG_INFO(&peers->log, "stopped remote peer", log_str("remote-peer-id", peer->id_text));
     }
     peers__drop_inbound(peers);
-    peers__drop_arrivals(peers, "the member is stopping");
+    peers__abort_incoming_snapshots(peers, "the member is stopping");
     peers__stop_snapshots(peers);
 }
 

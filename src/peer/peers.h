@@ -164,6 +164,7 @@ struct peer_streams peers_streams(const struct peers *peers, raft_id id);
 
 /* The release that a peer ran when it was last heard of. Every exchange that can carry entries updates it first. */
 struct peer_release {
+    /* The family is the implementation that the peer runs. */
     enum peer_family {
         PEER_UNIDENTIFIED,
         PEER_UPSTREAM,

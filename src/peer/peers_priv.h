@@ -28,9 +28,9 @@
 #define PEER_POSTS_QUEUED 64
 #define PEER_ID_TEXT 17
 /* An interrupted snapshot transfer resumes if at least this much has been transferred; otherwise it restarts. */
-#define PEER_SNAPSHOT_KEPT_MIN ((uint64_t)16 * 1024 * 1024)
+#define PEER_SNAPSHOT_RESUME_BYTES_MIN ((uint64_t)16 * 1024 * 1024)
 /* How long both sides keep an interrupted snapshot transfer resumable. */
-#define PEER_SNAPSHOT_KEPT_NS (60 * NS_PER_SEC)
+#define PEER_SNAPSHOT_RESUME_NS (60 * NS_PER_SEC)
 
 /* Metrics of snapshots in one direction: sent, or received. */
 struct snapshot_metrics {
@@ -75,12 +75,12 @@ struct peer_in {
     struct peer_decoder decoder;
     struct timer redial;
     mono_ns dialed_at;
-    bool has_failed_dial; /* since the stream was last open */
-    uint64_t protocol;    /* that the peer stated when the stream was last open */
-    size_t url;           /* index of the URL that was dialed */
-    unsigned status;
-    struct buf refusal;       /* the body of a response other than 200 */
-    uint64_t refuser_cluster; /* the cluster ID in that response */
+    bool has_failed_dial;      /* since the stream was last open */
+    uint64_t protocol;         /* that the peer stated when the stream was last open */
+    size_t url;                /* index of the URL that was dialed */
+    unsigned status;           /* HTTP status of the current call; 0: no response yet */
+    struct buf error_body;     /* the body of a response other than 200 */
+    uint64_t error_cluster_id; /* the cluster ID in that response */
 };
 
 struct peer_posts {
@@ -125,15 +125,15 @@ struct peer {
     char id_text[PEER_ID_TEXT];
     char **urls;
     size_t url_count;
-    size_t url; /* index of the URL in use */
-    bool is_remote;
+    size_t url;          /* index of the URL in use */
+    bool is_remote;      /* not in the local membership yet (peers.h) */
     struct timer expiry; /* of a remote */
-    bool is_gone;
+    bool is_retired;     /* removed, and about to be freed */
     bool is_active;
     mono_ns active_since;
     bool is_unreachable; /* hooks.report_unreachable is pending */
     struct peer_release release;
-    /* The protocol number that it last stated as a member of etcd.c is below PEER_PROTOCOL_MIN. */
+    /* The protocol number that the peer last stated as a member of etcd.c is below PEER_PROTOCOL_MIN. */
     bool is_outdated;
     struct peer_metrics *metrics;
     struct peer_out out[PEER_STREAM_COUNT];
@@ -159,13 +159,14 @@ struct peers {
     size_t remote_count;
     struct list inbound; /* requests whose body is still coming */
     uint64_t inbound_bytes;
-    struct list snapshots; /* outgoing snapshot transfers */
-    struct list arrivals;  /* incoming snapshot transfers */
-    unsigned arrival_count;
+    struct list snapshots;          /* outgoing snapshot transfers */
+    struct list incoming_snapshots; /* incoming snapshot transfers */
+    unsigned incoming_snapshot_count;
     struct metrics *group; /* owns the next two histograms */
-    struct histogram *arrival_sync;
-    struct histogram *arrival_save;
-    uint64_t snapshot_kept_min; /* PEER_SNAPSHOT_KEPT_MIN, unless a test lowers it */
+    struct histogram *snapshot_fsync_seconds;
+    struct histogram *snapshot_save_seconds;
+    uint64_t
+        snapshot_resume_bytes_min; /* PEER_SNAPSHOT_RESUME_BYTES_MIN, unless a test lowers it */
     bool is_stopped;
 };
 
@@ -175,7 +176,7 @@ struct peer *peers__find(const struct peers *peers, raft_id id);
 void peers__add_remote(struct peers *peers, raft_id id, struct slice urls);
 /* Fills in the header fields of every request, and returns their number. */
 #define PEER_FIELDS_MAX 10
-size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]);
+size_t peers__common_headers(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]);
 /* Members of etcd.c recognize each other by this field of their requests. Upstream etcd ignores it. */
 #define PEER_PROGRAM_FIELD "X-Server-Program"
 #define PEER_PROGRAM "etcd.c"
@@ -196,19 +197,19 @@ struct http_field peers__upstream_field(struct peers *peers);
 void peer__identify(struct peer *peer, const struct peer_release *dialed, struct slice version,
                     struct slice upstream);
 /* Returns the cluster ID in the header of a response, or 0. */
-uint64_t peers__responding_cluster(const struct http_call *call);
-uint64_t peers__dial_ns(const struct peers *peers);
-void peers__received(struct peers *peers, const struct raft_message *message);
+uint64_t peers__response_cluster_id(const struct http_call *call);
+uint64_t peers__connect_timeout_ns(const struct peers *peers);
+void peers__deliver(struct peers *peers, const struct raft_message *message);
 /* Returns false for a message from a removed or refused member, or for another member. */
 bool peers__accepts(struct peers *peers, const struct raft_message *message);
 void peer__report_removed(const struct peer *peer);
 void peer__activate(struct peer *peer);
 /* "failed to <action> <peer> on <source> (<why>)" */
 void peer__deactivate(struct peer *peer, const char *action, const char *source, const char *why);
-void peer__unreachable(struct peer *peer);
-void peer__drained(struct peer *peer); /* calls hooks.room */
+void peer__mark_unreachable(struct peer *peer);
+void peer__report_drained(struct peer *peer); /* calls hooks.room */
 void peers__snapshot_begins(struct snapshot_metrics *metrics);
-void peers__snapshot_ends(struct snapshot_metrics *metrics, bool is_whole, uint64_t took_ns);
+void peers__snapshot_ends(struct snapshot_metrics *metrics, bool is_success, uint64_t took_ns);
 /* Switches to the peer's next URL after a failure of `url`, unless that has already happened. */
 void peer__url_failed(struct peer *peer, size_t url);
 
@@ -234,8 +235,8 @@ void peer_posts__init(struct peer *peer);
 bool peer_posts__send(struct peer *peer, const struct raft_message *message);
 void peer_posts__stop(struct peer *peer);
 /* Logs status 412 in response to a message or a snapshot. `cluster_id` and `body` are those of the response. */
-void peers__log_ignored(const struct peers *peers, raft_id to, uint64_t cluster_id,
-                        struct slice body);
+void peers__log_precondition_failed(const struct peers *peers, raft_id to, uint64_t cluster_id,
+                                    struct slice body);
 
 /* peer_probe.c */
 void peer_probe__init(struct peer *peer);
@@ -254,8 +255,8 @@ void peer_health__probed(struct peer *peer);
 /* peer_serve.c */
 void peers__drop_inbound(struct peers *peers);
 /* Sends an error response like Go's http.Error, with the header fields of the peer protocol. */
-void peers__refuse(const struct peers *peers, struct http_request *request, unsigned status,
-                   const char *text);
+void peers__reply_error(const struct peers *peers, struct http_request *request, unsigned status,
+                        const char *text);
 
 /* peer_snapshot_out.c */
 void peers__stop_snapshots(struct peers *peers);
@@ -265,7 +266,7 @@ void peers__cancel_snapshots_to(struct peers *peers, raft_id id);
 /* Serves POST /raft/snapshot. The caller has checked the sender's version and cluster ID. */
 void peers__serve_snapshot(struct peers *peers, struct http_request *request, raft_id from);
 /* Serves GET /raft/snapshot?transfer=<id>, which returns the number of file bytes received. */
-void peers__serve_arrived(struct peers *peers, struct http_request *request);
-void peers__drop_arrivals(struct peers *peers, const char *why);
+void peers__serve_resume_offset(struct peers *peers, struct http_request *request);
+void peers__abort_incoming_snapshots(struct peers *peers, const char *why);
 
 #endif

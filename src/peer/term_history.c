@@ -8,7 +8,8 @@ static bool is_valid(const struct term_record *record)
            (record->first == 0) == (record->last == 0);
 }
 
-/* Terms never decrease along a log, so all entries of a lower term come before those of a higher one. */
+/* Returns true if both records cannot be true of one log: the same term has two leader IDs, or the entries of the
+ * lower term do not all precede those of the higher one. Unknown values (0) contradict nothing. */
 static bool contradict(const struct term_record *a, const struct term_record *b)
 {
     if (a->term == b->term) {
@@ -51,40 +52,43 @@ bool term_history_has_committed(const struct term_history *history, raft_term te
     return false;
 }
 
+/* Merges two records of the same term. Returns true if `into` has gained the ID or an earlier `first`. */
 static bool merge_record(struct term_record *into, const struct term_record *from)
 {
-    bool has_id = into->id == 0 && from->id != 0;
-    bool has_first = from->first != 0 && (into->first == 0 || from->first < into->first);
-    into->id = has_id ? from->id : into->id;
-    into->first = has_first ? from->first : into->first;
+    bool learns_id = into->id == 0 && from->id != 0;
+    bool learns_first = from->first != 0 && (into->first == 0 || from->first < into->first);
+    into->id = learns_id ? from->id : into->id;
+    into->first = learns_first ? from->first : into->first;
     into->last = MAX(from->last, into->last);
-    return has_id || has_first;
+    return learns_id || learns_first;
 }
 
 bool term_history_add(struct term_history *history, const struct term_record *record)
 {
     struct term_record *records = history->records;
-    size_t at = history->count;
+    size_t position = history->count;
     ASSERT(is_valid(record));
     ASSERT(term_history_conflict(history, record) == NULL);
-    while (at > 0 && records[at - 1].term > record->term) {
-        at--;
+    while (position > 0 && records[position - 1].term > record->term) {
+        position--;
     }
-    if (at > 0 && records[at - 1].term == record->term) {
-        return merge_record(&records[at - 1], record);
+    if (position > 0 && records[position - 1].term == record->term) {
+        return merge_record(&records[position - 1], record);
     }
     bool is_full = history->count == TERM_HISTORY_MAX;
-    if ((record->id == 0 && record->first == 0) || (is_full && at == 0)) {
+    /* Skip a record without facts, and one that is older than all records of a full history. */
+    if ((record->id == 0 && record->first == 0) || (is_full && position == 0)) {
         return false;
     }
-    if (is_full) {
-        at--;
-        memmove(records, records + 1, at * sizeof(*records));
+    if (is_full) { /* Drop the oldest record. */
+        position--;
+        memmove(records, records + 1, position * sizeof(*records));
     } else {
-        memmove(records + at + 1, records + at, (history->count - at) * sizeof(*records));
+        memmove(records + position + 1, records + position,
+                (history->count - position) * sizeof(*records));
         history->count++;
     }
-    records[at] = *record;
+    records[position] = *record;
     return true;
 }
 
@@ -107,11 +111,11 @@ void term_history_encode(const struct term_history *history, struct buf *out)
 {
     for (size_t i = 0; i < history->count; i++) {
         const struct term_record *record = &history->records[i];
-        uint8_t *at = buf_extend(out, TERM_RECORD_BYTES);
-        put_le64(at, record->term);
-        put_le64(at + 8, record->id);
-        put_le64(at + 16, record->first);
-        put_le64(at + 24, record->last);
+        uint8_t *cursor = buf_extend(out, TERM_RECORD_BYTES);
+        put_le64(cursor, record->term);
+        put_le64(cursor + 8, record->id);
+        put_le64(cursor + 16, record->first);
+        put_le64(cursor + 24, record->last);
     }
 }
 
@@ -125,11 +129,12 @@ FALLIBLE term_history_decode(struct slice bytes, struct term_history *out)
         return ERR_CORRUPT;
     }
     for (size_t i = 0; i < count; i++) {
-        const uint8_t *at = bytes.data + i * TERM_RECORD_BYTES;
-        const struct term_record record = {.term = get_le64(at),
-                                           .id = get_le64(at + 8),
-                                           .first = get_le64(at + 16),
-                                           .last = get_le64(at + 24)};
+        const uint8_t *cursor = bytes.data + i * TERM_RECORD_BYTES;
+        const struct term_record record = {.term = get_le64(cursor),
+                                           .id = get_le64(cursor + 8),
+                                           .first = get_le64(cursor + 16),
+                                           .last = get_le64(cursor + 24)};
+        /* Terms must ascend, and each range of entries must begin after the previous one. */
         if (!is_valid(&record) || record.term <= term ||
             (record.first != 0 && record.first <= last)) {
             return ERR_CORRUPT;
