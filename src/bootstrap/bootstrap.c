@@ -1,5 +1,15 @@
-/* bootstrap.h describes the protocol. Each round has a client of its own, so that names are resolved again and
- * no reconnection backoff delays a host that has just appeared. */
+/* bootstrap.h describes the protocol. A plan is the member list with which this host intends to start the cluster. A
+ * member has "published" once it has announced its client URLs through Raft, which shows that it has run.
+ *
+ * One timer alternates between the two halves of a round:
+ *
+ * 1. begin_round() sends a host poll (the Poll RPC) to each endpoint of --join, and a peer poll (GET /members) to
+ *    each peer URL of the other members of the plan.
+ * 2. When all have completed, decide_round() chooses one of the results in bootstrap.h. To wait means to back off,
+ *    and then to begin another round.
+ *
+ * Each round has a client of its own, so that names are resolved again and no reconnection backoff delays a host
+ * that has just appeared. */
 #include "bootstrap/bootstrap.h"
 
 #include "base/mem.h"
@@ -25,10 +35,10 @@
 #define METHOD "Poll"
 /* A host that takes longer counts as silent in this round. That allows for a DNS look-up and a TLS handshake on
  * a slow link. */
-#define RESPONSE_NS (5 * NS_PER_SEC)
+#define RESPONSE_TIMEOUT_NS (5 * NS_PER_SEC)
 #define RESPONSE_LEN_MAX ((size_t)1 << 20)
-#define PAUSE_MIN_NS (100 * NS_PER_MS)
-#define PAUSE_MAX_NS NS_PER_SEC
+#define BACKOFF_MIN_NS (100 * NS_PER_MS)
+#define BACKOFF_MAX_NS NS_PER_SEC
 #define LOG_REPEAT_NS (30 * NS_PER_SEC)
 
 /* The request to one endpoint of --join. */
@@ -36,8 +46,8 @@ struct host_poll {
     struct bootstrap *bootstrap;
     const char *endpoint;
     struct client_call call;
-    bool is_over;
-    bool is_member;                        /* The host serves the client API. */
+    bool is_done;
+    bool is_cluster_member;                /* The host serves the client API. */
     const Etcdcpb__PollResponse *response; /* NULL unless the host is waiting to bootstrap */
     struct member member;                  /* decoded from `response` */
     const char *error;
@@ -64,19 +74,19 @@ struct bootstrap {
     struct http_server *server;
     struct http_client *peer_client;
     struct timer timer; /* It begins a round, or ends the one in progress. */
-    mono_ns pause_ns;
+    mono_ns backoff_ns;
     struct errbuf logged; /* the last logged reason for waiting */
     mono_ns logged_at;
     bootstrap_done_fn *done;
     void *ctx;
     /* These fields belong to the round in progress. */
     struct arena arena;
-    struct client *client;
+    struct client *client; /* NULL between rounds */
     struct host_poll *hosts;
     size_t host_count;
     struct peer_poll *peers;
     size_t peer_count;
-    size_t pending;
+    size_t pending; /* polls of both kinds that have not completed */
 };
 
 static const struct member *own_entry(const struct bootstrap *bootstrap)
@@ -84,14 +94,15 @@ static const struct member *own_entry(const struct bootstrap *bootstrap)
     return member_set_find(bootstrap->plan.members, bootstrap->plan.member_id);
 }
 
-/* A plan to restore differs from a plan to start empty, so hosts that disagree on that do neither. */
-static uint64_t announced_plan(const struct bootstrap *bootstrap)
+/* Returns the value by which hosts compare their plans: the cluster ID, inverted with --restore-from, or 0 without a
+ * plan. Hosts that disagree on whether to restore thus have different values, and start nothing. */
+static uint64_t announced_plan_id(const struct bootstrap *bootstrap)
 {
     uint64_t id = bootstrap->plan.cluster_id;
     return id != 0 && bootstrap->config->restore_from[0] != 0 ? ~id : id;
 }
 
-static char *join_list(const struct config *config, struct arena *arena)
+static char *format_join_endpoints(const struct config *config, struct arena *arena)
 {
     struct buf text = {0};
     for (size_t i = 0; i < config->join.count; i++) {
@@ -112,9 +123,9 @@ static void bootstrap_on_poll(struct grpc_call *call, struct slice)
     struct buf row = {0};
     member_encode_row(own_entry(bootstrap), &row);
     response->member = pb_binary(buf_slice(&row));
-    response->plan = announced_plan(bootstrap);
+    response->plan = announced_plan_id(bootstrap);
     response->token = join_match_token(bootstrap->config);
-    response->endpoints = join_list(bootstrap->config, grpc_call_arena(call));
+    response->endpoints = format_join_endpoints(bootstrap->config, grpc_call_arena(call));
     restore_match_describe(bootstrap->config, bootstrap->env->disk, grpc_call_arena(call),
                            response);
     grpc_call_send_copy(call, pb_encode_arena(response, grpc_call_arena(call)));
@@ -135,7 +146,8 @@ static void bootstrap_on_http(struct http_request *request, void *)
     http_reply_error(request, 503, waiting_text);
 }
 
-/* An address may be listed both with and without TLS. */
+/* Returns true if `urls` has the address of `url` with this scheme. An address may be listed both with and without
+ * TLS. */
 static bool has_scheme_at(const struct url_list *urls, const struct url *url, const char *scheme)
 {
     for (size_t i = 0; i < urls->count; i++) {
@@ -147,6 +159,7 @@ static bool has_scheme_at(const struct url_list *urls, const struct url *url, co
     return false;
 }
 
+/* Listens on the HTTP and HTTPS client URLs, with one listener for an address that has both. */
 static FALLIBLE listen_for_polls(struct bootstrap *bootstrap, struct errbuf *why)
 {
     const struct url_list *urls = &bootstrap->config->listen_client_urls;
@@ -179,7 +192,7 @@ static FALLIBLE listen_for_polls(struct bootstrap *bootstrap, struct errbuf *why
 
 /* ---- polling --------------------------------------------------------------------------------- */
 
-static void count_response(struct bootstrap *bootstrap)
+static void count_finished_poll(struct bootstrap *bootstrap)
 {
     ASSERT(bootstrap->pending > 0);
     if (--bootstrap->pending == 0) {
@@ -189,9 +202,9 @@ static void count_response(struct bootstrap *bootstrap)
 
 static void end_host_poll(struct host_poll *poll, const char *error)
 {
-    poll->is_over = true;
+    poll->is_done = true;
     poll->error = arena_printf(&poll->bootstrap->arena, "%s", error);
-    count_response(poll->bootstrap);
+    count_finished_poll(poll->bootstrap);
 }
 
 static void on_host_response(struct client_call *call, const struct client_result *result,
@@ -201,29 +214,31 @@ static void on_host_response(struct client_call *call, const struct client_resul
     struct arena *arena = &poll->bootstrap->arena;
     Etcdcpb__PollResponse *response = NULL;
     struct errbuf why = {""};
-    if (poll->is_over) {
+    if (poll->is_done) {
         return;
     }
-    poll->is_member = result->status == GRPC_UNIMPLEMENTED;
+    /* Only a waiting host implements the Poll RPC, so UNIMPLEMENTED comes from a running member. */
+    poll->is_cluster_member = result->status == GRPC_UNIMPLEMENTED;
     if (result->status != GRPC_OK) {
         end_host_poll(poll, result->error);
         return;
     }
-    struct slice kept = slice_of(arena_dup(arena, reply.data, reply.len), reply.len);
-    if (pb_decode(arena, &etcdcpb__poll_response__descriptor, kept, &response, &why) == ERR_OK &&
+    struct slice reply_copy = slice_of(arena_dup(arena, reply.data, reply.len), reply.len);
+    if (pb_decode(arena, &etcdcpb__poll_response__descriptor, reply_copy, &response, &why) ==
+            ERR_OK &&
         member_decode_row(pb_bytes(response->member), &poll->member, &why) == ERR_OK) {
         poll->response = response;
     }
     end_host_poll(poll, why.text);
 }
 
-/* A call to an endpoint that refuses connections would wait until its deadline. */
+/* Ends the poll of an endpoint as soon as connecting fails, instead of waiting for the call's deadline. */
 static void on_host_connection(void *ctx, const char *endpoint, bool is_connected, const char *why)
 {
     struct bootstrap *bootstrap = ctx;
     for (size_t i = 0; i < bootstrap->host_count && !is_connected; i++) {
         struct host_poll *poll = &bootstrap->hosts[i];
-        if (!poll->is_over && strcmp(poll->endpoint, endpoint) == 0) {
+        if (!poll->is_done && strcmp(poll->endpoint, endpoint) == 0) {
             end_host_poll(poll, why);
         }
     }
@@ -243,7 +258,7 @@ static FALLIBLE poll_hosts(struct bootstrap *bootstrap, struct errbuf *why)
         poll->endpoint = client_endpoint_text(bootstrap->client, i);
         poll->call = (struct client_call){
             .path = BOOTSTRAP_POLL_PATH,
-            .deadline = loop_now(bootstrap->loop) + RESPONSE_NS,
+            .deadline = loop_now(bootstrap->loop) + RESPONSE_TIMEOUT_NS,
             .remote = client_endpoint(bootstrap->client, slice_str(poll->endpoint)),
             .done = on_host_response,
         };
@@ -261,7 +276,7 @@ static void on_peer_response(struct http_fetch *fetch, const struct http_fetch_r
     poll->error =
         arena_printf(arena, "%s", response->err == ERR_OK ? "no member list" : response->why);
     poll->cluster.members = peer_members_read(fetch, response, arena, &poll->cluster.cluster_id);
-    count_response(poll->bootstrap);
+    count_finished_poll(poll->bootstrap);
 }
 
 static void poll_peers(struct bootstrap *bootstrap)
@@ -282,7 +297,7 @@ static void poll_peers(struct bootstrap *bootstrap)
                                                        .method = "GET",
                                                        .target = "/members",
                                                        .response_max = RESPONSE_LEN_MAX,
-                                                       .total_ns = RESPONSE_NS,
+                                                       .total_ns = RESPONSE_TIMEOUT_NS,
                                                        .done = on_peer_response,
                                                        .ctx = poll};
             poll->fetch = http_fetch_start(bootstrap->peer_client, &options);
@@ -291,7 +306,7 @@ static void poll_peers(struct bootstrap *bootstrap)
     }
 }
 
-/* No response to this round arrives afterwards. */
+/* Cancels the round's requests, and frees its responses. No response to it arrives afterwards. */
 static void clear_round(struct bootstrap *bootstrap)
 {
     client_free(&bootstrap->client);
@@ -329,9 +344,13 @@ static bool has_published_member(const struct member_set *members)
     return false;
 }
 
-/* Takes the cluster that is waiting for this host's ID out of the round. Once any member has published, a
- * majority has the initial entries, and the leader sends them. Until then, this host's copy may be needed. */
-static bool find_cluster_to_adopt(struct bootstrap *bootstrap, struct joined *out)
+/* Looks for a member list that has this host's ID, not yet published, and moves it to *out. Returns false if there
+ * is none, or if any list shows that the ID has published.
+ *
+ * If another member has published, a majority has the initial entries, and the leader will send them. Otherwise this
+ * host writes them itself (is_initial_member), which requires the list to be the initial one: its IDs must hash to
+ * the cluster ID. */
+static bool take_cluster_to_adopt(struct bootstrap *bootstrap, struct joined *out)
 {
     struct joined *found = NULL;
     for (size_t i = 0; i < bootstrap->peer_count; i++) {
@@ -358,7 +377,8 @@ static bool find_cluster_to_adopt(struct bootstrap *bootstrap, struct joined *ou
     return found != NULL;
 }
 
-/* A host with a plan must see a member list before it abandons its ID: the cluster may need that vote. */
+/* Succeeds if this host may abandon its ID and join as a new member. A host with a plan must first see a member list
+ * in which someone has published, because the cluster may still need the vote of that ID. */
 static FALLIBLE check_may_join(const struct bootstrap *bootstrap, struct errbuf *why)
 {
     for (size_t i = 0; i < bootstrap->peer_count; i++) {
@@ -388,7 +408,8 @@ static const char *shared_peer_url(const struct member *a, const struct member *
     return NULL;
 }
 
-/* Adds a waiting host to `members`, unless it has responded at another endpoint already. */
+/* Adds a waiting host to `members`, unless it has responded at another endpoint already. Fails if it conflicts with
+ * an earlier host. */
 static FALLIBLE add_host(const struct bootstrap *bootstrap, const struct host_poll *poll,
                          struct member_set *members, struct errbuf *why)
 {
@@ -428,8 +449,10 @@ static FALLIBLE add_host(const struct bootstrap *bootstrap, const struct host_po
     return ERR_OK;
 }
 
-static FALLIBLE gather_hosts(const struct bootstrap *bootstrap, struct member_set *members,
-                             struct errbuf *why)
+/* Fills `members` with the hosts of this round. Fails unless every endpoint is a waiting host, this host is among
+ * them, and there are at least --cluster-size of them. */
+static FALLIBLE collect_waiting_hosts(const struct bootstrap *bootstrap, struct member_set *members,
+                                      struct errbuf *why)
 {
     uint64_t size = config_bootstrap_size(bootstrap->config);
     for (size_t i = 0; i < bootstrap->host_count; i++) {
@@ -460,19 +483,20 @@ static FALLIBLE gather_hosts(const struct bootstrap *bootstrap, struct member_se
     return ERR_OK;
 }
 
+/* Succeeds if every host has announced this host's plan, and requests the same restore. */
 static FALLIBLE check_agreement(struct bootstrap *bootstrap, struct errbuf *why)
 {
     Etcdcpb__PollResponse *own = pb_new(&bootstrap->arena, &etcdcpb__poll_response__descriptor);
     restore_match_describe(bootstrap->config, bootstrap->env->disk, &bootstrap->arena, own);
     for (size_t i = 0; i < bootstrap->host_count && !PLANTED(plan_unconfirmed); i++) {
         const struct host_poll *poll = &bootstrap->hosts[i];
-        if (poll->response != NULL && poll->response->plan == ~announced_plan(bootstrap)) {
+        if (poll->response != NULL && poll->response->plan == ~announced_plan_id(bootstrap)) {
             return errf(
                 why, ERR_AGAIN,
                 "only one of %s and this host has --restore-from: give it to all hosts or to none",
                 poll->endpoint);
         }
-        if (poll->response != NULL && poll->response->plan != announced_plan(bootstrap)) {
+        if (poll->response != NULL && poll->response->plan != announced_plan_id(bootstrap)) {
             return errf(why, ERR_AGAIN,
                         "cannot bootstrap the cluster yet: waiting for %s to confirm the same "
                         "member list; check that its --join (%s) matches this host's",
@@ -485,6 +509,7 @@ static FALLIBLE check_agreement(struct bootstrap *bootstrap, struct errbuf *why)
     return ERR_OK;
 }
 
+/* Succeeds if this host's name sorts first in the plan. Only that host performs --restore-from. */
 static FALLIBLE check_is_restoring_host(const struct bootstrap *bootstrap, struct errbuf *why)
 {
     const struct member *first = own_entry(bootstrap);
@@ -497,34 +522,39 @@ static FALLIBLE check_is_restoring_host(const struct bootstrap *bootstrap, struc
                : errf(why, ERR_AGAIN, "waiting for %s to restore the cluster", first->name);
 }
 
-/* Takes `members`. */
+/* Makes `members`, which it takes, the new plan, and stores it. Returns ERR_AGAIN on success, because the plan has
+ * to be confirmed in another round. */
 static FALLIBLE change_plan(struct bootstrap *bootstrap, struct member_set *members,
                             struct errbuf *why)
 {
     member_set_free(&bootstrap->plan.members);
     bootstrap->plan.members = members;
     bootstrap->plan.cluster_id = cluster_id_of(members);
-    bootstrap->pause_ns = PAUSE_MIN_NS;
+    bootstrap->backoff_ns = BACKOFF_MIN_NS;
     TRY(join_record_save(bootstrap->config, bootstrap->env->disk, &bootstrap->plan, why));
     return errf(why, ERR_AGAIN,
                 "about to bootstrap a new cluster; waiting for all hosts to confirm that their "
                 "--join lists match");
 }
 
-/* `*out` stays zero if this host has to join. ERR_AGAIN: `why` has the reason for another round. */
-static FALLIBLE judge_round(struct bootstrap *bootstrap, struct joined *out, struct errbuf *why)
+/* Evaluates a completed round. The results of bootstrap.h are returned as:
+ *
+ *   adopt, decide   ERR_OK, and *out is the cluster to start
+ *   join            ERR_OK, and *out stays zero
+ *   plan, wait      ERR_AGAIN, and `why` has the reason for another round */
+static FALLIBLE decide_round(struct bootstrap *bootstrap, struct joined *out, struct errbuf *why)
 {
-    if (find_cluster_to_adopt(bootstrap, out)) {
+    if (take_cluster_to_adopt(bootstrap, out)) {
         return ERR_OK;
     }
     for (size_t i = 0; i < bootstrap->host_count; i++) {
-        if (bootstrap->hosts[i].is_member) {
+        if (bootstrap->hosts[i].is_cluster_member) {
             return check_may_join(bootstrap, why);
         }
     }
     struct member_set *members = member_set_new(0);
-    enum err err = gather_hosts(bootstrap, members, why);
-    /* Only now is it certain that there is no cluster to join. */
+    enum err err = collect_waiting_hosts(bootstrap, members, why);
+    /* Check the flags for a new cluster only now that there is certainly none to join. */
     err = err == ERR_OK ? config_check_new_cluster(bootstrap->config, why) : err;
     if (err == ERR_OK && cluster_id_of(members) != bootstrap->plan.cluster_id) {
         return change_plan(bootstrap, members, why);
@@ -543,7 +573,7 @@ static FALLIBLE judge_round(struct bootstrap *bootstrap, struct joined *out, str
     return ERR_OK;
 }
 
-static void wait_for_hosts(struct bootstrap *bootstrap, const struct errbuf *why)
+static void log_and_back_off(struct bootstrap *bootstrap, const struct errbuf *why)
 {
     mono_ns now = loop_now(bootstrap->loop);
     if (strcmp(why->text, bootstrap->logged.text) != 0 ||
@@ -555,13 +585,14 @@ static void wait_for_hosts(struct bootstrap *bootstrap, const struct errbuf *why
         bootstrap->logged = *why;
         bootstrap->logged_at = now;
     }
-    timer_start(bootstrap->loop, &bootstrap->timer, now + bootstrap->pause_ns);
-    bootstrap->pause_ns = MIN(2 * bootstrap->pause_ns, PAUSE_MAX_NS);
+    timer_start(bootstrap->loop, &bootstrap->timer, now + bootstrap->backoff_ns);
+    bootstrap->backoff_ns = MIN(2 * bootstrap->backoff_ns, BACKOFF_MAX_NS);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* Keeps the recorded ID if it belongs to this name and these peer URLs, and otherwise draws one. */
+/* Loads the recorded ID and plan if they belong to this name and these peer URLs. Otherwise it chooses a random ID,
+ * and stores it without a plan. */
 static FALLIBLE load_identity(struct bootstrap *bootstrap, struct errbuf *why)
 {
     const struct url_list *urls = &bootstrap->config->initial_advertise_peer_urls;
@@ -578,7 +609,7 @@ static FALLIBLE load_identity(struct bootstrap *bootstrap, struct errbuf *why)
     }
     enum err err = ERR_OK;
     if (!is_same) {
-        /* Raft reserves 0 and the two highest IDs. */
+        /* Avoid 0 and the two highest IDs, which Raft reserves, and the IDs that denote read replicas. */
         do {
             self.id = 1 + env_random_u64(bootstrap->env) % (UINT64_MAX - 2);
         } while (replica_id_matches(self.id));
@@ -592,8 +623,9 @@ static FALLIBLE load_identity(struct bootstrap *bootstrap, struct errbuf *why)
     return err;
 }
 
-/* Binding comes first, so that a second process started by mistake changes no file. */
-static FALLIBLE open_host(struct bootstrap *bootstrap, struct errbuf *why)
+/* Sets up TLS, listens, and loads this host's ID. Binding precedes the loading, so that a second process started by
+ * mistake changes no file. */
+static FALLIBLE listen_and_load_identity(struct bootstrap *bootstrap, struct errbuf *why)
 {
     struct env *env = bootstrap->env;
     const struct config *config = bootstrap->config;
@@ -609,30 +641,32 @@ static FALLIBLE open_host(struct bootstrap *bootstrap, struct errbuf *why)
 static FALLIBLE begin_round(struct bootstrap *bootstrap, struct errbuf *why)
 {
     if (bootstrap->server == NULL) {
-        TRY(open_host(bootstrap, why));
+        TRY(listen_and_load_identity(bootstrap, why));
     }
     TRY(poll_hosts(bootstrap, why));
     poll_peers(bootstrap);
     return ERR_OK;
 }
 
+/* Begins a round, or evaluates the completed one, and then backs off or calls done(). */
 static void bootstrap_on_timer(struct timer *timer)
 {
     struct bootstrap *bootstrap = CONTAINER_OF(timer, struct bootstrap, timer);
     struct joined joined = {0};
     struct errbuf why = {""};
-    bool begins = bootstrap->client == NULL;
-    enum err err = begins ? begin_round(bootstrap, &why) : judge_round(bootstrap, &joined, &why);
-    if (begins && err == ERR_OK) {
+    bool is_round_start = bootstrap->client == NULL;
+    enum err err =
+        is_round_start ? begin_round(bootstrap, &why) : decide_round(bootstrap, &joined, &why);
+    if (is_round_start && err == ERR_OK) {
         return;
     }
     clear_round(bootstrap);
-    if (!begins && err == ERR_AGAIN) {
-        wait_for_hosts(bootstrap, &why);
+    if (!is_round_start && err == ERR_AGAIN) {
+        log_and_back_off(bootstrap, &why);
         return;
     }
     if (err != ERR_OK || joined.members != NULL) {
-        /* From this instant on, the host must not confirm that it is empty. */
+        /* Stop responding to polls: from now on, this host must not confirm that it has no data. */
         http_server_free(&bootstrap->server);
     }
     bootstrap->done(bootstrap->ctx, joined.members == NULL ? NULL : &joined,
@@ -649,7 +683,7 @@ struct bootstrap *bootstrap_start(struct env *env, struct loop *loop, const stru
         .loop = loop,
         .config = config,
         .log = config_log(config),
-        .client_options = {.is_inspector = true,
+        .client_options = {.is_inspector = true, /* also polls members that are not ready */
                            .endpoints = client->endpoints,
                            .endpoint_count = client->endpoint_count,
                            .tls = client->tls,
@@ -657,7 +691,7 @@ struct bootstrap *bootstrap_start(struct env *env, struct loop *loop, const stru
                            .on_connection = on_host_connection,
                            .connection_ctx = bootstrap},
         .peer_client = http_client_new(env, loop),
-        .pause_ns = PAUSE_MIN_NS,
+        .backoff_ns = BACKOFF_MIN_NS,
         .done = done,
         .ctx = ctx,
     };

@@ -1,7 +1,7 @@
 /* A member that has lost its data directory must not bootstrap the cluster again: it would vote a second time in
  * the same terms, and count toward a quorum for entries that it no longer has. So a member without a WAL first
  * requests the member list from the other initial members (GET /members). If a list shows its client URLs, it
- * has run before.
+ * has run before, and that list counts as an objection.
  *
  * Compatibility: upstream sends the same request with the same timeout, to one member at a time, and trusts the
  * first response. Here the requests are concurrent, and any member may object. As upstream, if no member
@@ -17,7 +17,7 @@
 #include "raft/types.h"
 #include "state/membership/member.h"
 
-#define RESPONSE_NS NS_PER_SEC
+#define RESPONSE_TIMEOUT_NS NS_PER_SEC
 #define RESPONSE_LEN_MAX ((size_t)1 << 20)
 
 struct member_query {
@@ -29,14 +29,14 @@ struct bootstrap_check {
     struct bootstrap_check_options options;
     struct member_set *initial_members;
     struct task task;
-    size_t waiting;
+    size_t waiting; /* queries without a response or timeout yet */
     bool has_objection;
     struct member_query queries[RAFT_MEMBERS_MAX];
     size_t count;
 };
 
-/* The WAL holds only the initial entries, and is removed so that this member can join under a new ID. Other
- * files in the directory, such as an operator's copies, stay. */
+/* Removes one WAL segment or preallocated file. The WAL holds only the initial entries, and must go so that this
+ * member can join under a new ID. Other files in the directory, such as an operator's copies, stay. */
 static void remove_segment(const char *name, void *ctx)
 {
     const struct bootstrap_check_options *options = ctx;
@@ -50,7 +50,7 @@ static void remove_segment(const char *name, void *ctx)
     mem_free(path);
 }
 
-static void refuse(struct bootstrap_check_options *options)
+static void remove_wal_and_exit(struct bootstrap_check_options *options)
 {
     (void)!disk_list(options->disk, config_wal_dir(options->config), remove_segment, options, NULL);
     fatal("member %llx has already been bootstrapped; if its data is lost, remove it from the "
@@ -66,11 +66,11 @@ static bool lists_as_published(struct slice body, raft_id member)
     bool is_published = false;
     arena_init(&arena);
     bool is_list = json_parse(&arena, body, &json, NULL) == ERR_OK && json->kind == JSON_ARRAY;
-    for (const struct json *one = is_list ? json->children.first : NULL; one != NULL;
-         one = one->next) {
-        const struct json *urls = json_get(one, "clientURLs");
+    for (const struct json *entry = is_list ? json->children.first : NULL; entry != NULL;
+         entry = entry->next) {
+        const struct json *urls = json_get(entry, "clientURLs");
         uint64_t id = 0;
-        is_published |= json_to_u64(json_get(one, "id"), &id) == ERR_OK && id == member &&
+        is_published |= json_to_u64(json_get(entry, "id"), &id) == ERR_OK && id == member &&
                         urls != NULL && urls->kind == JSON_ARRAY && urls->children.count > 0;
     }
     arena_fini(&arena);
@@ -91,7 +91,7 @@ static void on_members(void *ctx, const struct peer_response *response)
         check->has_objection = true;
     }
     if (check->has_objection && options->objected == NULL) {
-        refuse(options);
+        remove_wal_and_exit(options);
     }
     if (--check->waiting == 0) {
         (check->has_objection ? options->objected : options->allowed)(options->ctx);
@@ -102,20 +102,20 @@ static void query_member(struct bootstrap_check *check, const struct member *mem
 {
     const struct peer_request request = {.method = "GET",
                                          .path = "/members",
-                                         .timeout_ns = RESPONSE_NS,
+                                         .timeout_ns = RESPONSE_TIMEOUT_NS,
                                          .response_max = RESPONSE_LEN_MAX};
     for (size_t i = 0; i < member->peer_urls.count; i++) {
         if (check->count < ARRAY_LEN(check->queries)) {
-            struct member_query *one = &check->queries[check->count++];
-            one->check = check;
+            struct member_query *query = &check->queries[check->count++];
+            query->check = check;
             check->waiting++;
-            one->call = peers_call_url(check->options.peers, member->peer_urls.urls[i], &request,
-                                       on_members, one);
+            query->call = peers_call_url(check->options.peers, member->peer_urls.urls[i], &request,
+                                         on_members, query);
         }
     }
 }
 
-static void on_first_turn(struct task *task)
+static void query_all_members(struct task *task)
 {
     struct bootstrap_check *check = CONTAINER_OF(task, struct bootstrap_check, task);
     for (size_t i = 0; i < member_set_count(check->initial_members); i++) {
@@ -136,7 +136,7 @@ struct bootstrap_check *bootstrap_check_begin(const struct bootstrap_check_optio
     check->initial_members = initial_members;
     /* The requests are deferred: the loop's clock stands still while the data directory is opened, so their
      * timeouts would begin in the past. */
-    task_init(&check->task, on_first_turn);
+    task_init(&check->task, query_all_members);
     loop_task_add(options->loop, LOOP_INPUT, &check->task);
     return check;
 }

@@ -1,6 +1,6 @@
 /* v2 discovery sends one request at a time:
  *
- *   size -> nodes -> register -> see self -> size -> nodes -> wait -> wait ...
+ *   size -> nodes -> register -> await own key -> size -> nodes -> wait -> wait ...
  *
  * The first two detect a full cluster before anything is written. If a request gets no response,
  * discovery restarts at `size` after a backoff, even if this member is registered.
@@ -21,14 +21,14 @@
 #define CONNECT_NS (30 * NS_PER_SEC)
 #define REQUEST_NS (5 * NS_PER_SEC)
 #define RESPONSE_LEN_MAX ((size_t)4 << 20)
-#define PAUSES_MAX 8 /* The backoff doubles this many times, up to 256 s. */
+#define BACKOFF_SHIFT_MAX 8 /* The backoff doubles this many times, up to 256 s. */
 
 enum step {
-    STEP_SIZE,
-    STEP_NODES,
-    STEP_REGISTER,
-    STEP_SEE_SELF,
-    STEP_WAIT,
+    STEP_SIZE,          /* read _config/size */
+    STEP_NODES,         /* list the registrations */
+    STEP_REGISTER,      /* create this member's key */
+    STEP_AWAIT_OWN_KEY, /* watch until that key is visible */
+    STEP_WAIT,          /* watch for the next registration */
 };
 
 struct discovery {
@@ -36,8 +36,8 @@ struct discovery {
     struct loop *loop;
     struct log log;
     const struct config *config;
-    struct arena arena; /* lives as long as the discovery */
-    struct arena round; /* requests, responses and members; reset at each `size` step */
+    struct arena arena;       /* lives as long as the discovery */
+    struct arena round_arena; /* requests, responses and members; reset at each `size` step */
     struct http_client *http;
     struct tls *tls;
     struct client2 *client;
@@ -49,11 +49,11 @@ struct discovery {
     const char *own_urls; /* the value of that key: "name=http://..." */
     enum step step;
     bool is_registered;
-    bool is_observer; /* A proxy reads the member list without registering. */
-    bool is_full;
-    unsigned pauses;
-    uint64_t size;
-    uint64_t index; /* of the first change that is not in `members` */
+    bool is_proxy;          /* A v2 proxy reads the member list without registering. */
+    bool is_full;           /* Discovery has failed because the cluster is full. */
+    unsigned backoff_shift; /* The last backoff was 2^backoff_shift seconds. */
+    uint64_t size;          /* of the cluster, from _config/size */
+    uint64_t index;         /* the v2 index from which the next watch starts */
     const struct keys2_node *members[RAFT_MEMBERS_MAX];
     size_t member_count;
     const char *start_error; /* An error for the timer to report. NULL: the timer ends a backoff. */
@@ -64,20 +64,20 @@ struct discovery {
 FALLIBLE discovery_is_due(const struct config *config, struct disk *disk, bool *out,
                           struct errbuf *why)
 {
-    bool has_log = false;
+    bool has_wal = false;
     *out = false;
     if (config->discovery[0] == 0 && config->discovery_endpoints.count == 0) {
         return ERR_OK;
     }
-    TRY(wal_exists(disk, config_wal_dir(config), &has_log, why));
-    if (has_log) {
+    TRY(wal_exists(disk, config_wal_dir(config), &has_wal, why));
+    if (has_wal) {
         struct log log = config_log(config);
         LOG_WARN(&log,
                  "discovery token is ignored since cluster already initialized; valid logs "
                  "are found",
                  log_str("wal-dir", config_wal_dir(config)));
     }
-    *out = !has_log;
+    *out = !has_wal;
     return ERR_OK;
 }
 
@@ -142,7 +142,7 @@ static void discovery_on_response(void *ctx, const struct client2_response *resp
 
 static void start_step(struct discovery *d, enum step step)
 {
-    struct arena *arena = &d->round;
+    struct arena *arena = &d->round_arena;
     struct client2_request request;
     const char *own_path = arena_printf(arena, "%s/%s", d->token, d->self);
     struct keys2_get get = {.path = d->token};
@@ -159,7 +159,7 @@ static void start_step(struct discovery *d, enum step step)
     case STEP_REGISTER:
         keys2_set(arena, &set, &request);
         break;
-    case STEP_SEE_SELF: /* the server we are connected to may lag behind the one that wrote it */
+    case STEP_AWAIT_OWN_KEY: /* the server we are connected to may lag behind the one that wrote it */
         keys2_watch(arena, own_path, false, d->index, &request);
         break;
     case STEP_WAIT:
@@ -173,7 +173,7 @@ static void start_step(struct discovery *d, enum step step)
 
 static void begin_round(struct discovery *d)
 {
-    arena_reset(&d->round);
+    arena_reset(&d->round_arena);
     d->member_count = 0;
     start_step(d, STEP_SIZE);
 }
@@ -183,8 +183,8 @@ static void retry_later(struct discovery *d, const struct client2_response *resp
     LOG_WARN(&d->log, "failed to get from discovery server", log_str("discovery-url", d->url),
              log_str("path", d->token), log_error(response->why),
              log_str("err-detail", response->detail));
-    d->pauses += d->pauses < PAUSES_MAX;
-    int64_t backoff_ns = (int64_t)(NS_PER_SEC << d->pauses);
+    d->backoff_shift += d->backoff_shift < BACKOFF_SHIFT_MAX;
+    int64_t backoff_ns = (int64_t)(NS_PER_SEC << d->backoff_shift);
     LOG_INFO(&d->log, "retry connecting to discovery service", log_str("url", d->url),
              log_str("reason",
                      d->step == STEP_WAIT ? "waiting for other nodes" : "cluster status check"),
@@ -245,7 +245,7 @@ static void wait_for_more(struct discovery *d)
     start_step(d, STEP_WAIT);
 }
 
-static int by_age(const void *a, const void *b)
+static int by_creation(const void *a, const void *b)
 {
     uint64_t first = (*(const struct keys2_node *const *)a)->created_index;
     uint64_t second = (*(const struct keys2_node *const *)b)->created_index;
@@ -257,21 +257,21 @@ static const struct keys2_node **sort_members(struct discovery *d, const struct 
                                               size_t *count_out)
 {
     const struct keys2_node **nodes =
-        arena_alloc(&d->round, (dir->node_count + 1) * sizeof(*nodes));
+        arena_alloc(&d->round_arena, (dir->node_count + 1) * sizeof(*nodes));
     size_t count = 0;
     for (size_t i = 0; i < dir->node_count; i++) {
         if (!slice_eq_str(base_name(dir->nodes[i].key), "_config")) {
             nodes[count++] = &dir->nodes[i];
         }
     }
-    qsort((void *)nodes, count, sizeof(*nodes), by_age);
+    qsort((void *)nodes, count, sizeof(*nodes), by_creation);
     *count_out = count;
     return nodes;
 }
 
 /* Returns true if this member is among the first `size` registrations, or the cluster is not full yet. */
-static bool has_place(const struct discovery *d, const struct keys2_node *const *nodes,
-                      size_t count)
+static bool fits_in_cluster(const struct discovery *d, const struct keys2_node *const *nodes,
+                            size_t count)
 {
     for (size_t i = 0; i < count && i < d->size; i++) {
         if (slice_eq_str(base_name(nodes[i]->key), d->self)) {
@@ -285,12 +285,12 @@ static void on_nodes(struct discovery *d, const struct keys2_event *event)
 {
     size_t count = 0;
     const struct keys2_node **nodes = sort_members(d, event->node, &count);
-    if (!d->is_observer && !has_place(d, nodes, count)) {
+    if (!d->is_proxy && !fits_in_cluster(d, nodes, count)) {
         d->is_full = true;
         fail(d, "discovery: cluster is full");
         return;
     }
-    if (!d->is_observer && !d->is_registered) {
+    if (!d->is_proxy && !d->is_registered) {
         start_step(d, STEP_REGISTER);
         return;
     }
@@ -320,9 +320,9 @@ static void on_event(struct discovery *d, const struct keys2_event *event)
     case STEP_REGISTER:
         d->is_registered = true;
         d->index = event->node->created_index;
-        start_step(d, STEP_SEE_SELF);
+        start_step(d, STEP_AWAIT_OWN_KEY);
         return;
-    case STEP_SEE_SELF:
+    case STEP_AWAIT_OWN_KEY:
         begin_round(d);
         return;
     case STEP_WAIT:
@@ -340,7 +340,7 @@ static void discovery_on_response(void *ctx, const struct client2_response *resp
     struct keys2_result result;
     struct errbuf why;
     d->call = NULL;
-    if (response->err != ERR_OK && response->detail != NULL) {
+    if (response->err != ERR_OK && response->detail != NULL) { /* no response from the service */
         retry_later(d, response);
         return;
     }
@@ -348,10 +348,10 @@ static void discovery_on_response(void *ctx, const struct client2_response *resp
         fail(d, response->why);
         return;
     }
-    enum err err = keys2_read(&d->round, response, &result, &why);
+    enum err err = keys2_read(&d->round_arena, response, &result, &why);
     if (err == ERR_OK) {
         on_event(d, &result.event);
-    } else if (err == ERR_EOF && (d->step == STEP_WAIT || d->step == STEP_SEE_SELF)) {
+    } else if (err == ERR_EOF && (d->step == STEP_WAIT || d->step == STEP_AWAIT_OWN_KEY)) {
         start_step(d, d->step); /* the long poll has ended without an event */
     } else if (err == ERR_INVALID && d->step == STEP_REGISTER &&
                result.error.code == KEYS2_EXISTS_ALREADY) {
@@ -366,7 +366,7 @@ static void discovery_on_response(void *ctx, const struct client2_response *resp
 /* ---- start ----------------------------------------------------------------------------------- */
 
 /* Derives this member's ID from its peer URLs and the discovery token. */
-static FALLIBLE find_self(struct discovery *d, struct errbuf *why)
+static FALLIBLE derive_own_registration(struct discovery *d, struct errbuf *why)
 {
     const struct config *config = d->config;
     struct url_map_entry own = {.name = config->name, .urls = config->initial_advertise_peer_urls};
@@ -420,7 +420,7 @@ static struct discovery *discovery_new(struct env *env, struct loop *loop,
     d->config = config;
     d->log = config_log(config);
     arena_init(&d->arena);
-    arena_init(&d->round);
+    arena_init(&d->round_arena);
     timer_init(&d->timer, on_timer);
     d->http = http_client_new(env, loop);
     return d;
@@ -436,14 +436,14 @@ FALLIBLE discovery_check(struct env *env, struct loop *loop, const struct config
 }
 
 static struct discovery *start(struct env *env, struct loop *loop, const struct config *config,
-                               bool is_observer, discovery_done_fn *done, void *ctx)
+                               bool is_proxy, discovery_done_fn *done, void *ctx)
 {
     struct discovery *d = discovery_new(env, loop, config);
     struct errbuf why;
-    d->is_observer = is_observer;
+    d->is_proxy = is_proxy;
     d->done = done;
     d->ctx = ctx;
-    if (open_client(d, &why) == ERR_OK && find_self(d, &why) == ERR_OK) {
+    if (open_client(d, &why) == ERR_OK && derive_own_registration(d, &why) == ERR_OK) {
         begin_round(d);
     } else {
         d->start_error = arena_printf(&d->arena, "%s", why.text);
@@ -480,7 +480,7 @@ void discovery_free(struct discovery **discovery)
     client2_free(&d->client);
     http_client_free(&d->http);
     tls_destroy(&d->tls);
-    arena_fini(&d->round);
+    arena_fini(&d->round_arena);
     arena_fini(&d->arena);
     mem_free(d);
     *discovery = NULL;

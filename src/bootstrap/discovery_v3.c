@@ -20,7 +20,7 @@
 #include <stdlib.h>
 
 #define PREFIX "/_etcd/registry"
-#define PAUSES_MAX 8 /* The backoff doubles this many times, up to 256 s. */
+#define BACKOFF_SHIFT_MAX 8 /* The backoff doubles this many times, up to 256 s. */
 
 enum step {
     STEP_SIZE,
@@ -48,8 +48,8 @@ struct discovery_v3 {
     const char *own_urls;       /* the value of `own_key` */
     enum step step;
     bool is_registered;
-    unsigned pauses;
-    uint64_t size;
+    unsigned backoff_shift; /* The last backoff was 2^backoff_shift seconds. */
+    uint64_t size;          /* of the cluster, from _config/size */
     /* An error for the timer to report. NULL: the timer starts the next request. */
     const char *start_error;
     discovery_done_fn *done;
@@ -62,11 +62,12 @@ static void start_step(struct discovery_v3 *d, enum step step);
 
 static void fail(struct discovery_v3 *d, const char *why)
 {
-    config_log_suspects(d->config, why);
+    config_log_suspects(d->config, why); /* names the flags whose values appear in the error */
     LOG_ERROR(&d->log, "discovery failed to join cluster", log_str("cluster", ""), log_error(why));
     d->done(d->ctx, NULL);
 }
 
+/* Calls done() with the registrations, joined in the format of --initial-cluster. */
 static void finish(struct discovery_v3 *d, const struct registration *members, size_t count)
 {
     struct buf text = {0};
@@ -99,7 +100,7 @@ static struct slice trim(struct slice text)
     return text;
 }
 
-static int by_age(const void *a, const void *b)
+static int by_creation(const void *a, const void *b)
 {
     int64_t first = ((const struct registration *)a)->created;
     int64_t second = ((const struct registration *)b)->created;
@@ -123,7 +124,7 @@ read_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply, s
         members[count++] = (struct registration){
             .key = pb_bytes(kv->key), .urls = urls, .created = kv->create_revision};
     }
-    qsort(members, count, sizeof(*members), by_age);
+    qsort(members, count, sizeof(*members), by_creation);
     *count_out = count;
     return members;
 }
@@ -150,21 +151,22 @@ static void wait_for_more(struct discovery_v3 *d, size_t count, int64_t revision
     d->watch = client_watch_start(d->watcher, &options, on_watch_update, d);
 }
 
+/* Chooses the next step from the registrations. Only the first `size` of them are admitted to the cluster. */
 static void on_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply)
 {
     size_t count = 0;
     struct registration *members = read_members(d, reply, &count);
-    size_t in = count < d->size ? count : (size_t)d->size;
-    bool is_in = false;
-    for (size_t i = 0; i < in; i++) {
-        is_in = is_in || slice_eq_str(members[i].key, d->own_key);
+    size_t admitted_count = count < d->size ? count : (size_t)d->size;
+    bool is_admitted = false;
+    for (size_t i = 0; i < admitted_count; i++) {
+        is_admitted = is_admitted || slice_eq_str(members[i].key, d->own_key);
     }
-    if (!is_in && count >= d->size) {
+    if (!is_admitted && count >= d->size) {
         fail(d, "discovery: cluster is full");
     } else if (!d->is_registered) {
         start_step(d, STEP_REGISTER);
     } else if (count >= d->size) {
-        finish(d, members, in);
+        finish(d, members, admitted_count);
     } else {
         wait_for_more(d, count, reply->header == NULL ? 0 : reply->header->revision);
     }
@@ -179,8 +181,8 @@ static void retry_later(struct discovery_v3 *d, const char *error)
         [STEP_MEMBERS] = "cluster status check",
         [STEP_REGISTER] = "register member itself",
     };
-    d->pauses += d->pauses < PAUSES_MAX;
-    int64_t backoff_ns = (int64_t)(NS_PER_SEC << d->pauses);
+    d->backoff_shift += d->backoff_shift < BACKOFF_SHIFT_MAX;
+    int64_t backoff_ns = (int64_t)(NS_PER_SEC << d->backoff_shift);
     LOG_WARN(&d->log, "retry connecting to discovery service", log_str("reason", steps[d->step]),
              log_error(error), log_duration("backoff", backoff_ns));
     timer_start(d->loop, &d->timer, loop_now(d->loop) + (uint64_t)backoff_ns);
@@ -205,7 +207,7 @@ static void on_reply(void *ctx, const struct client_result *result, void *reply)
         retry_later(d, result->error);
         return;
     }
-    d->pauses = 0;
+    d->backoff_shift = 0;
     switch (d->step) {
     case STEP_SIZE:
         on_size(d, reply);
@@ -245,6 +247,7 @@ static void start_step(struct discovery_v3 *d, enum step step)
     client_rpc_start(d->client, METHOD_RANGE, &range, deadline, on_reply, d);
 }
 
+/* Reports a startup error, reads the members again after a watch event, or restarts after a backoff. */
 static void on_timer(struct timer *timer)
 {
     struct discovery_v3 *d = CONTAINER_OF(timer, struct discovery_v3, timer);
@@ -260,7 +263,7 @@ static void on_timer(struct timer *timer)
 /* ---- start ----------------------------------------------------------------------------------- */
 
 /* Derives this member's ID from its peer URLs and the discovery token. */
-static FALLIBLE find_self(struct discovery_v3 *d, struct errbuf *why)
+static FALLIBLE derive_own_registration(struct discovery_v3 *d, struct errbuf *why)
 {
     const struct config *config = d->config;
     struct url_map_entry own = {.name = config->name, .urls = config->initial_advertise_peer_urls};
@@ -344,7 +347,7 @@ struct discovery_v3 *discovery_v3_start(struct env *env, struct loop *loop,
     d->ctx = ctx;
     arena_init(&d->arena);
     timer_init(&d->timer, on_timer);
-    if (find_self(d, &why) == ERR_OK && open_client(d, env, &why) == ERR_OK) {
+    if (derive_own_registration(d, &why) == ERR_OK && open_client(d, env, &why) == ERR_OK) {
         start_step(d, STEP_SIZE);
     } else {
         d->start_error = arena_printf(&d->arena, "%s", why.text);

@@ -9,13 +9,13 @@
 
 /* An older request proves nothing, because the name may have moved since. A voter dials every 100 ms plus the
  * time for a DNS look-up and a TLS handshake. */
-#define VALID_NS (3 * NS_PER_SEC)
+#define ATTEMPT_MAX_AGE_NS (3 * NS_PER_SEC)
 
-/* The last stream request of one member for another. */
+/* The last stream request that member `from` addressed to member `to`, and that reached this host. */
 struct stream_attempt {
     raft_id from;
     raft_id to;
-    mono_ns at;
+    mono_ns received_at;
 };
 
 struct join_claim {
@@ -33,7 +33,8 @@ static bool read_id(const struct http_request *request, const char *name, uint64
     return http_header(request, name, &text) && slice_hex_to_u64(text, out) == ERR_OK;
 }
 
-static void note_attempt(struct join_claim *claim, const struct stream_attempt *attempt)
+/* Stores the attempt in the slot of the same pair of members, or else in the oldest slot. */
+static void record_attempt(struct join_claim *claim, const struct stream_attempt *attempt)
 {
     struct stream_attempt *slot = &claim->attempts[0];
     for (size_t i = 0; i < ARRAY_LEN(claim->attempts); i++) {
@@ -42,22 +43,23 @@ static void note_attempt(struct join_claim *claim, const struct stream_attempt *
             slot = other;
             break;
         }
-        slot = other->at < slot->at ? other : slot;
+        slot = other->received_at < slot->received_at ? other : slot;
     }
     *slot = *attempt;
 }
 
-/* The status must not be 403 or 410, which a member takes for its own removal. */
+/* Records a stream request of this cluster, and rejects every request with 503. The status must not be 403 or 410,
+ * which a member takes for its own removal. */
 static void claim_on_request(struct http_request *request, void *ctx)
 {
     struct join_claim *claim = ctx;
-    struct stream_attempt attempt = {.at = loop_now(claim->loop)};
+    struct stream_attempt attempt = {.received_at = loop_now(claim->loop)};
     uint64_t cluster_id = 0;
     if (slice_starts(http_path(request), SLICE("/raft/stream/")) &&
         read_id(request, "X-Etcd-Cluster-ID", &cluster_id) && cluster_id == claim->cluster_id &&
         read_id(request, "X-Server-From", &attempt.from) &&
         read_id(request, "X-Raft-To", &attempt.to)) {
-        note_attempt(claim, &attempt);
+        record_attempt(claim, &attempt);
     }
     http_reply_error(request, 503, "this host has no data, and is about to join the cluster");
 }
@@ -113,12 +115,12 @@ void join_claim_close(struct join_claim **claim)
     }
 }
 
-static bool has_dialed(const struct join_claim *claim, raft_id from, raft_id to)
+static bool has_dialed_recently(const struct join_claim *claim, raft_id from, raft_id to)
 {
     for (size_t i = 0; i < ARRAY_LEN(claim->attempts); i++) {
         const struct stream_attempt *attempt = &claim->attempts[i];
         if (from != RAFT_NONE && attempt->from == from && attempt->to == to) {
-            return loop_now(claim->loop) - attempt->at <= VALID_NS;
+            return loop_now(claim->loop) - attempt->received_at <= ATTEMPT_MAX_AGE_NS;
         }
     }
     return false;
@@ -129,16 +131,17 @@ FALLIBLE join_claim_check(const struct join_claim *claim,
                           const Etcdserverpb__Member *member, struct errbuf *why)
 {
     size_t voters = 0;
-    size_t others = 0;
-    size_t arrived = 0;
+    size_t other_voters = 0;
+    size_t dialing_voters = 0;
     for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *voter = list->members[i];
         bool is_other = !voter->islearner && voter->id != member->id;
         voters += !voter->islearner;
-        others += is_other;
-        arrived += is_other && has_dialed(claim, voter->id, member->id);
+        other_voters += is_other;
+        dialing_voters += is_other && has_dialed_recently(claim, voter->id, member->id);
     }
-    if (arrived > voters / 2 || (arrived > 0 && arrived == others)) {
+    /* Require a quorum, or all other voters: in a cluster of two, the other one is no quorum. */
+    if (dialing_voters > voters / 2 || (dialing_voters > 0 && dialing_voters == other_voters)) {
         return ERR_OK;
     }
     return errf(why, ERR_AGAIN,
@@ -146,5 +149,5 @@ FALLIBLE join_claim_check(const struct join_claim *claim,
                 "reach this host when they connect to it; if another machine has replaced this "
                 "one, keep this one stopped; otherwise check DNS and firewalls, or run `etcdctl "
                 "member remove %" PRIx64 "`",
-                member->id, member->name, arrived, voters, member->id);
+                member->id, member->name, dialing_voters, voters, member->id);
 }

@@ -1,11 +1,14 @@
-/* A join has two phases, before and after the addresses are bound. A host that may bootstrap the cluster
- * first polls the others (bootstrap.h), and continues here if a cluster exists.
+/* A join has two phases, before and after the addresses are bound. A retry restarts its phase.
  *
- *   inspect members -> connect to their peer URLs, which reveals this host's address -> do they match the flags?
- *           -> is the name free? -> claim the peer URL and remove its member, if there is one
- *   add     members -> add -> done
+ * Phase 1, join_cluster_find_host(). A host that may bootstrap (bootstrap.h) gets here only if a cluster exists.
+ * 1. Fetch the member list, and connect to a peer URL. The socket's local address is this host's address.
+ * 2. Verify that the cluster matches the flags, and that this host's name is free.
+ * 3. If a member (`former`) has this host's peer URL, "claim" the URL: prove that it leads here (join_claim.h). Then
+ *    remove that member, or take its ID if `etcdctl member add` has reserved it for this host.
  *
- * A retry restarts its phase, because the members may have changed. */
+ * Phase 2, join_cluster_add(): fetch the member list again, and add this host as a learner.
+ *
+ * A step that cannot continue calls retry_later(), or fail_join() with the message in `fatal_error`. */
 #include "bootstrap/join_cluster.h"
 
 #include "base/mem.h"
@@ -28,14 +31,14 @@
 
 #include <inttypes.h>
 
-#define DIAL_NS (3 * NS_PER_SEC)
-#define PAUSE_MAX_NS (8 * NS_PER_SEC)
+#define DIAL_TIMEOUT_NS (3 * NS_PER_SEC)
+#define BACKOFF_MAX_NS (8 * NS_PER_SEC)
 /* A replacement normally waits a few seconds for the voters' connections and for the leader's timeout. It is
  * retried at this interval and without a warning for that long. */
 #define CLAIM_RETRY_NS (500 * NS_PER_MS)
 #define CLAIM_QUIET_NS (4 * NS_PER_SEC)
 
-struct target {
+struct target { /* an address to dial, in order to learn this host's own */
     const char *host;
     const char *port;
 };
@@ -46,38 +49,38 @@ struct join_cluster {
     struct config *config;
     struct log log;
     struct arena arena;
-    struct join_contact *contact;         /* belongs to the current attempt */
-    const struct join_findings *findings; /* borrowed from `contact` */
-    const char *file_password; /* This is NULL until it is read; a pipe can be read only once. */
+    struct join_contact *contact;         /* this attempt's client for the --join endpoints */
+    const struct join_findings *findings; /* the responses that `contact` collected */
+    const char *file_password;            /* NULL until it is read; a pipe can be read only once. */
     struct bootstrap *bootstrap;
     bool may_bootstrap; /* The flags allow it, and no cluster has been seen. */
-    struct errbuf refusal;
-    struct errbuf obstacle;                 /* This is the reason for the last pause. */
-    struct timer timer;                     /* ends a backoff, or times out `dial` */
-    void (*due)(struct join_cluster *join); /* called when the timer fires */
+    struct errbuf fatal_error;
+    struct errbuf retry_reason;                   /* of the last backoff */
+    struct timer timer;                           /* ends a backoff, or times out `dial` */
+    void (*on_expiry)(struct join_cluster *join); /* called when the timer fires */
     /* restarts the current phase after a backoff */
     void (*restart_phase)(struct join_cluster *join);
-    mono_ns pause_ns;
+    mono_ns backoff_ns;
     bool has_removed; /* A previous member at this address has been removed. */
     /* The first phase: join_cluster_find_host(). */
     struct dial *dial;
     struct target *targets;
     size_t target_count;
     size_t next_target;
-    const char *on_loopback; /* describes a member with a loopback peer URL; NULL: none */
-    struct errbuf unreached;
+    const char *loopback_member; /* describes a member with a loopback peer URL; NULL: none */
+    struct errbuf dial_error;
     const char *host;    /* this host's address */
-    bool has_host;       /* The members have been reached from that address. */
+    bool has_connected;  /* The members have been reached from that address. */
     uint64_t cluster_id; /* 0: no cluster has matched the flags yet */
-    /* This member has the same name, and --dead-member-timeout will replace it. */
-    member_id namesake;
+    /* A down member with this host's name, which --dead-member-timeout lets this host replace; 0: none. */
+    member_id same_name_member;
     struct join_claim *claim;
     mono_ns claimed_at;
-    member_id removed;  /* The last request was to remove this member. */
-    member_id reserved; /* `etcdctl member add` has added this voter for this host. */
+    member_id removed_id;  /* of the last removal request, for the log */
+    member_id reserved_id; /* the voter that `etcdctl member add` added for this host; 0: none */
     /* The second phase: join_cluster_add(). */
-    bool may_be_added;      /* An earlier attempt may have succeeded without a response. */
-    struct errbuf learners; /* describes the learners in the last member list */
+    bool may_have_been_added; /* An earlier attempt may have succeeded without a response. */
+    struct errbuf learners;   /* describes the learners in the last member list */
     struct joined result;
     join_cluster_done_fn *done;
     void *ctx;
@@ -85,8 +88,8 @@ struct join_cluster {
 
 /* ---- an earlier start ------------------------------------------------------------------------ */
 
-/* A database with entries and no WAL usually means a wrong or unmounted --wal-dir. The server would refuse to
- * start, but only after the join has removed this member from the cluster. */
+/* Fails if the database has entries although there is no WAL, which usually means a wrong or unmounted --wal-dir.
+ * The server would refuse to start too, but only after the join had removed this member from the cluster. */
 FALLIBLE join_cluster_check_empty(const struct config *config, struct disk *disk,
                                   struct errbuf *why)
 {
@@ -130,17 +133,17 @@ FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_du
                              struct joined *joined_out, struct errbuf *why)
 {
     bool joins = config->join.count > 0;
-    bool has_log = false;
+    bool has_wal = false;
     /* Without --join, opening the data directory reports the error, with its remedy. */
-    enum err err = wal_exists(env->disk, config_wal_dir(config), &has_log, why);
+    enum err err = wal_exists(env->disk, config_wal_dir(config), &has_wal, why);
     TRY(joins ? err : ERR_OK);
-    if (has_log) {
+    if (has_wal) {
         TRY(own_host_recall(config, env, why));
         TRY(join_record_load(config, env->disk, joined_out, why));
     } else if (joins) {
         TRY(join_cluster_check_empty(config, env->disk, why));
     }
-    *is_due_out = joins && !has_log;
+    *is_due_out = joins && !has_wal;
     return ERR_OK;
 }
 
@@ -158,50 +161,51 @@ static FALLIBLE record_result(struct join_cluster *join, struct errbuf *why)
 static void on_timer(struct timer *timer)
 {
     struct join_cluster *join = CONTAINER_OF(timer, struct join_cluster, timer);
-    join->due(join);
+    join->on_expiry(join);
 }
 
-static void schedule(struct join_cluster *join, mono_ns ns, void (*due)(struct join_cluster *join))
+static void schedule(struct join_cluster *join, mono_ns ns,
+                     void (*on_expiry)(struct join_cluster *join))
 {
-    join->due = due;
+    join->on_expiry = on_expiry;
     timer_start(join->loop, &join->timer, loop_now(join->loop) + ns);
 }
 
-static void refuse_now(struct join_cluster *join)
+static void report_failure(struct join_cluster *join)
 {
-    join->done(join->ctx, join->refusal.text);
+    join->done(join->ctx, join->fatal_error.text);
 }
 
 /* Fails the join with the error message in join->refusal. done() is called from the loop. */
-static void refuse(struct join_cluster *join)
+static void fail_join(struct join_cluster *join)
 {
-    schedule(join, 0, refuse_now);
+    schedule(join, 0, report_failure);
 }
 
-static void wait_for(struct join_cluster *join, const char *what, const char *error)
+static void retry_later(struct join_cluster *join, const char *what, const char *error)
 {
-    errf(&join->obstacle, ERR_AGAIN, "cannot %s: %s", what, error);
+    errf(&join->retry_reason, ERR_AGAIN, "cannot %s: %s", what, error);
     LOG_WARN(&join->log, "waiting for the cluster to accept this member", log_str("step", what),
-             log_error(error), log_duration("backoff", (int64_t)join->pause_ns));
-    schedule(join, join->pause_ns, join->restart_phase);
-    join->pause_ns = MIN(join->pause_ns * 2, PAUSE_MAX_NS);
+             log_error(error), log_duration("backoff", (int64_t)join->backoff_ns));
+    schedule(join, join->backoff_ns, join->restart_phase);
+    join->backoff_ns = MIN(join->backoff_ns * 2, BACKOFF_MAX_NS);
 }
 
 /* Returns true if the request has succeeded. Otherwise it schedules a retry, or fails the join. */
-static bool check_result(struct join_cluster *join, const struct client_result *result,
-                         const char *what)
+static bool require_success(struct join_cluster *join, const struct client_result *result,
+                            const char *what)
 {
     if (result->status == GRPC_OK) {
         return true;
     }
-    if (join_is_refusal(result)) {
+    if (join_is_permanent_error(result)) {
         bool is_about_user = result->status != GRPC_UNIMPLEMENTED;
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "cannot join the cluster: it rejected the request to %s: %s%s", what, result->error,
              is_about_user ? "; --join-user takes a user with the role root" : "");
-        refuse(join);
+        fail_join(join);
     } else {
-        wait_for(join, what, result->error);
+        retry_later(join, what, result->error);
     }
     return false;
 }
@@ -230,33 +234,33 @@ static void request_members(struct join_cluster *join, join_contact_fn *done)
     struct client_options options;
     join_contact_free(&join->contact);
     join->findings = NULL;
-    if (make_client_options(join, &options, &join->refusal) != ERR_OK ||
+    if (make_client_options(join, &options, &join->fatal_error) != ERR_OK ||
         join_contact_start(join->env, join->loop, &options, join->cluster_id, done, join,
-                           &join->contact, &join->refusal) != ERR_OK) {
-        refuse(join);
+                           &join->contact, &join->fatal_error) != ERR_OK) {
+        fail_join(join);
     }
 }
 
-/* Returns true if there is a member list. Otherwise the join waits or is refused. */
-static bool has_members(struct join_cluster *join, const struct join_findings *findings)
+/* Keeps the findings, and returns true if they have a member list. Otherwise it retries or fails the join. */
+static bool require_member_list(struct join_cluster *join, const struct join_findings *findings)
 {
     join->findings = findings;
     if (findings->list == NULL) {
-        return check_result(join, &findings->failure, findings->failed_step);
+        return require_success(join, &findings->failure, findings->failed_step);
     }
     if (findings->list->header->cluster_id == 0) {
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "an endpoint of --join reports no cluster ID, so it is a gRPC proxy: give the client "
              "URLs of the members themselves");
-        refuse(join);
+        fail_join(join);
         return false;
     }
     return true;
 }
 
-/* Returns true if this is the cluster that the flags mean. A host that may bootstrap waits for any other to
- * release the address. */
-static bool is_intended_cluster(struct join_cluster *join, const struct join_findings *findings)
+/* Returns true, and commits to joining, if the cluster matches the flags. Otherwise it retries or fails the join. A
+ * host that may bootstrap always retries, because an unrelated cluster may yet release the address. */
+static bool verify_cluster(struct join_cluster *join, const struct join_findings *findings)
 {
     struct errbuf why;
     if (join->cluster_id != 0) {
@@ -265,17 +269,17 @@ static bool is_intended_cluster(struct join_cluster *join, const struct join_fin
     enum err err =
         join_match_check(join->config, findings->list, findings->endpoints, findings->count, &why);
     if (err == ERR_AGAIN || (err != ERR_OK && join->may_bootstrap)) {
-        wait_for(join, "verify its identity", why.text);
+        retry_later(join, "verify its identity", why.text);
         return false;
     }
     if (err != ERR_OK) {
-        join->refusal = why;
-        refuse(join);
+        join->fatal_error = why;
+        fail_join(join);
         return false;
     }
     join->cluster_id = findings->list->header->cluster_id;
     join->may_bootstrap = false;
-    join->pause_ns = NS_PER_SEC;
+    join->backoff_ns = NS_PER_SEC;
     bootstrap_free(&join->bootstrap);
     LOG_INFO(&join->log, "a cluster exists; joining it as a new member",
              log_hex("cluster-id", join->cluster_id));
@@ -284,6 +288,7 @@ static bool is_intended_cluster(struct join_cluster *join, const struct join_fin
 
 /* ---- members with this host's name or peer URL ----------------------------------------------- */
 
+/* Returns true if some endpoint is disconnected from member `id`, and none is connected to it. */
 static bool is_reported_down(const struct join_findings *findings, member_id id)
 {
     bool is_down = false;
@@ -301,30 +306,31 @@ static bool is_reported_down(const struct join_findings *findings, member_id id)
     return is_down;
 }
 
-/* Refuses the join if a member at another URL has this one's name. With --dead-member-timeout, a host may wait as
- * a learner to replace a namesake that is down; the leader promotes it only after that timeout. */
-static bool has_free_name(struct join_cluster *join, const Etcdserverpb__Member *former)
+/* Fails the join and returns false if a member other than `former` has this host's name. With --dead-member-timeout
+ * one such member may be down: this host then waits as a learner, and is promoted after that timeout. */
+static bool require_free_name(struct join_cluster *join, const Etcdserverpb__Member *former)
 {
     const struct config *config = join->config;
     const Etcdserverpb__MemberListResponse *list = join->findings->list;
     for (size_t i = 0; i < list->n_members && !PLANTED(join_taken_name); i++) {
         const Etcdserverpb__Member *member = list->members[i];
-        if (member == former || member->id == join->namesake || member->name[0] == 0 ||
+        if (member == former || member->id == join->same_name_member || member->name[0] == 0 ||
             strcmp(member->name, config->name) != 0) {
             continue;
         }
-        if (config->dead_member_timeout_ns > 0 && !config->read_replica && join->namesake == 0 &&
-            !replica_id_matches(member->id) && is_reported_down(join->findings, member->id)) {
-            join->namesake = member->id;
+        if (config->dead_member_timeout_ns > 0 && !config->read_replica &&
+            join->same_name_member == 0 && !replica_id_matches(member->id) &&
+            is_reported_down(join->findings, member->id)) {
+            join->same_name_member = member->id;
             continue;
         }
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "cannot join the cluster: member %" PRIx64 " at %s already has the name %s. Choose "
              "another --name, or, if that member is permanently gone, remove it with `etcdctl "
              "member remove %" PRIx64 "`",
              member->id, member->n_peerurls == 0 ? "no peer URL" : member->peerurls[0],
              config->name, member->id);
-        refuse(join);
+        fail_join(join);
         return false;
     }
     return true;
@@ -349,46 +355,46 @@ static FALLIBLE check_own_url(struct join_cluster *join, const struct url *url, 
     return err != ERR_OK && may_change ? ERR_AGAIN : err;
 }
 
-/* Returns true if the flags allow this host to replace the member. Otherwise the join waits or is refused. */
-static bool may_replace(struct join_cluster *join, const Etcdserverpb__Member *former)
+/* Returns true if the flags allow this host to replace the member. Otherwise it retries or fails the join. */
+static bool require_replaceable(struct join_cluster *join, const Etcdserverpb__Member *former)
 {
     const struct url_list *urls = &join->config->initial_advertise_peer_urls;
     if (!join->config->join_replace) {
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "member %" PRIx64 " (%s) has this host's peer URL, and --join-replace is false; if "
              "that member's data is lost, remove it with `etcdctl member remove %" PRIx64 "`",
              former->id, former->name, former->id);
-        refuse(join);
+        fail_join(join);
         return false;
     }
     for (size_t i = 0; i < urls->count; i++) {
         struct errbuf why = {""};
         enum err err = check_own_url(join, &urls->items[i], &why);
         if (err == ERR_AGAIN) {
-            wait_for(join, "resolve this member's peer URL", why.text);
+            retry_later(join, "resolve this member's peer URL", why.text);
             return false;
         }
         if (err != ERR_OK) {
-            errf(&join->refusal, ERR_INVALID,
+            errf(&join->fatal_error, ERR_INVALID,
                  "member %" PRIx64
                  " (%s) already uses the peer URL %s. It appears to be another host, because this "
                  "host does not listen at that URL: change this host's "
                  "--initial-advertise-peer-urls, or, if that member is permanently gone, remove it "
                  "with `etcdctl member remove %" PRIx64 "`",
                  former->id, former->name, urls->items[i].text, former->id);
-            refuse(join);
+            fail_join(join);
             return false;
         }
     }
     return true;
 }
 
-static void wait_for_claim(struct join_cluster *join, const char *error)
+static void retry_claim(struct join_cluster *join, const char *error)
 {
     if (loop_now(join->loop) - join->claimed_at < CLAIM_QUIET_NS) {
         schedule(join, CLAIM_RETRY_NS, join->restart_phase);
     } else {
-        wait_for(join, "replace the member at this peer URL", error);
+        retry_later(join, "replace the member at this peer URL", error);
     }
 }
 
@@ -396,14 +402,14 @@ static void on_removed(void *ctx, const struct client_result *result, void *)
 {
     struct join_cluster *join = ctx;
     if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_NOT_FOUND) {
-        wait_for_claim(join, result->error);
-    } else if (check_result(join, result, "remove the previous member at this address")) {
+        retry_claim(join, result->error);
+    } else if (require_success(join, result, "remove the previous member at this address")) {
         LOG_WARN(&join->log,
                  "this host has lost its data; removed its old member ID from the cluster, and "
                  "rejoining as a new member",
-                 log_hex("removed-member-id", join->removed));
-        join->pause_ns = NS_PER_SEC;
-        /* A cluster that keeps listing a member at this address must not cause a busy loop. */
+                 log_hex("removed-member-id", join->removed_id));
+        join->backoff_ns = NS_PER_SEC;
+        /* Delay after repeated removals, so that a cluster that keeps listing the member causes no busy loop. */
         schedule(join, join->has_removed ? CLAIM_RETRY_NS : 0, join->restart_phase);
         join->has_removed = true;
     }
@@ -412,42 +418,42 @@ static void on_removed(void *ctx, const struct client_result *result, void *)
 static void remove_member(struct join_cluster *join, const Etcdserverpb__Member *former)
 {
     Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    remove.id = join->removed = former->id;
+    remove.id = join->removed_id = former->id;
     join_contact_change(join->contact, METHOD_MEMBER_REMOVE, &remove, on_removed);
 }
 
-/* Ends the first phase, once no existing member has this host's name or peer URL. */
+/* Steps 2 and 3. Ends the first phase once no other member has this host's name or peer URL. */
 static void resolve_conflicts(struct join_cluster *join)
 {
     const struct config *config = join->config;
     const Etcdserverpb__MemberListResponse *list = join->findings->list;
     const Etcdserverpb__Member *former = join_match_own_url(config, list);
     struct errbuf why;
-    /* A voter that `etcdctl member add` has added for this host may be needed for the quorum already, so that
-     * it could not be removed. This host takes its ID. */
+    /* A voter without a name has never started: `etcdctl member add` has added it for this host. Take its ID,
+     * because the quorum may already depend on it, so that it could not be removed. */
     bool is_reserved =
         former != NULL && former->name[0] == 0 && !former->islearner && !config->read_replica;
-    if (!is_intended_cluster(join, join->findings) ||
-        (former != NULL && !is_reserved && !may_replace(join, former)) ||
-        !has_free_name(join, former)) {
+    if (!verify_cluster(join, join->findings) ||
+        (former != NULL && !is_reserved && !require_replaceable(join, former)) ||
+        !require_free_name(join, former)) {
         return;
     }
     if (former != NULL && join->claim == NULL) {
         join->claimed_at = loop_now(join->loop);
         if (join_claim_open(join->env, join->loop, config, join->cluster_id, &join->claim,
-                            &join->refusal) != ERR_OK) {
-            refuse(join);
+                            &join->fatal_error) != ERR_OK) {
+            fail_join(join);
             return;
         }
     }
     if (former != NULL && join_claim_check(join->claim, list, former, &why) != ERR_OK &&
         !PLANTED(replace_unproven)) {
-        wait_for_claim(join, why.text);
+        retry_claim(join, why.text);
     } else if (former != NULL && !is_reserved) {
         remove_member(join, former);
     } else {
-        join->reserved = is_reserved ? former->id : RAFT_NONE;
-        join->pause_ns = NS_PER_SEC;
+        join->reserved_id = is_reserved ? former->id : RAFT_NONE;
+        join->backoff_ns = NS_PER_SEC;
         join_claim_close(&join->claim);
         join->done(join->ctx, NULL);
     }
@@ -462,11 +468,11 @@ static void use_host(struct join_cluster *join, const char *host)
     /* A host that has found itself in --join keeps that address, under which the cluster may know it. */
     bool is_set = join->host != NULL;
     join->host = is_set ? join->host : host;
-    if (!is_set && config_set_host(join->config, host, &join->refusal) != ERR_OK) {
-        refuse(join);
+    if (!is_set && config_set_host(join->config, host, &join->fatal_error) != ERR_OK) {
+        fail_join(join);
         return;
     }
-    join->has_host = true;
+    join->has_connected = true;
     resolve_conflicts(join);
 }
 
@@ -479,7 +485,7 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
     join->dial = NULL;
     timer_stop(join->loop, &join->timer);
     if (sock == NULL) {
-        join->unreached = *why;
+        join->dial_error = *why;
         dial_next(join);
         return;
     }
@@ -490,13 +496,13 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
                  ip_parse(host, NULL) != 0;
     const char *text =
         is_ip ? arena_strndup(&join->arena, (const char *)host.data, host.len) : "127.0.0.1";
-    if (join->on_loopback != NULL && !config_is_loopback(text)) {
-        errf(&join->refusal, ERR_INVALID,
+    if (join->loopback_member != NULL && !config_is_loopback(text)) {
+        errf(&join->fatal_error, ERR_INVALID,
              "cannot join the cluster, because an existing member has a loopback peer URL (%s): "
              "add a network address to its --listen-peer-urls, and advertise it with `etcdctl "
              "member update ID --peer-urls=...`",
-             join->on_loopback);
-        refuse(join);
+             join->loopback_member);
+        fail_join(join);
         return;
     }
     use_host(join, text);
@@ -506,19 +512,19 @@ static void on_dial_timeout(struct join_cluster *join)
 {
     const struct target *target = &join->targets[join->next_target - 1];
     net_connect_cancel(&join->dial);
-    errf(&join->unreached, ERR_IO, "%s:%s does not respond", target->host, target->port);
+    errf(&join->dial_error, ERR_IO, "%s:%s does not respond", target->host, target->port);
     dial_next(join);
 }
 
 static void dial_next(struct join_cluster *join)
 {
     if (join->next_target == join->target_count) {
-        wait_for(join, "connect to its members",
-                 join->target_count == 0 ? "no member has a peer URL" : join->unreached.text);
+        retry_later(join, "connect to its members",
+                    join->target_count == 0 ? "no member has a peer URL" : join->dial_error.text);
         return;
     }
     const struct target *target = &join->targets[join->next_target++];
-    schedule(join, DIAL_NS, on_dial_timeout);
+    schedule(join, DIAL_TIMEOUT_NS, on_dial_timeout);
     join->dial = net_connect(join->env->net, target->host, target->port, on_connected, join);
 }
 
@@ -528,8 +534,9 @@ static void add_target(struct join_cluster *join, const char *host, const char *
     join->targets[join->target_count++] = (struct target){.host = host, .port = port};
 }
 
-static void add_peer(struct join_cluster *join, const Etcdserverpb__Member *member,
-                     const char *text)
+/* Adds a member's peer URL to the dial targets. Sets fatal_error if it needs TLS that this host lacks. */
+static void add_peer_url(struct join_cluster *join, const Etcdserverpb__Member *member,
+                         const char *text)
 {
     struct url url;
     if (url_parse(&join->arena, slice_str(arena_strndup(&join->arena, text, strlen(text))), &url,
@@ -538,43 +545,43 @@ static void add_peer(struct join_cluster *join, const Etcdserverpb__Member *memb
     }
     add_target(join, url.hostname, url.port);
     if (config_is_loopback(url.hostname)) {
-        join->on_loopback =
+        join->loopback_member =
             arena_printf(&join->arena, "member %" PRIx64 ", %s", member->id, url.text);
     }
     const struct config_tls *tls = &join->config->peer_tls;
     if (strcmp(url.scheme, "https") == 0 && tls->cert_file[0] == 0 && !tls->auto_tls) {
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "the cluster uses peer TLS: also specify --peer-cert-file, --peer-key-file and "
              "--peer-trusted-ca-file");
     }
 }
 
-static void on_members_seen(void *ctx, const struct join_findings *findings)
+static void on_phase1_members(void *ctx, const struct join_findings *findings)
 {
     struct join_cluster *join = ctx;
     const Etcdserverpb__MemberListResponse *list = findings->list;
     /* A host that may bootstrap verifies the cluster first, so that it takes no address from an unrelated one.
      * Any other host needs its address for that verification. */
-    if (!has_members(join, findings) ||
-        (join->may_bootstrap && !is_intended_cluster(join, findings))) {
+    if (!require_member_list(join, findings) ||
+        (join->may_bootstrap && !verify_cluster(join, findings))) {
         return;
     }
-    if (join->has_host) {
+    if (join->has_connected) {
         resolve_conflicts(join);
         return;
     }
     join->target_count = join->next_target = 0;
-    join->on_loopback = NULL;
+    join->loopback_member = NULL;
     for (size_t i = 0; i < list->n_members; i++) {
         for (size_t k = 0; k < list->members[i]->n_peerurls; k++) {
-            add_peer(join, list->members[i], list->members[i]->peerurls[k]);
+            add_peer_url(join, list->members[i], list->members[i]->peerurls[k]);
         }
     }
-    if (join->refusal.text[0] != 0) {
-        refuse(join);
+    if (join->fatal_error.text[0] != 0) {
+        fail_join(join);
         return;
     }
-    if (join->on_loopback != NULL) {
+    if (join->loopback_member != NULL) {
         /* A loopback URL leads to this machine wherever the member is, so dial the --join endpoints instead. */
         join->target_count = 0;
         for (size_t i = 0; i < join->config->join.count; i++) {
@@ -590,7 +597,7 @@ static void on_members_seen(void *ctx, const struct join_findings *findings)
 
 static void inspect_cluster(struct join_cluster *join)
 {
-    request_members(join, on_members_seen);
+    request_members(join, on_phase1_members);
 }
 
 /* ---- a cluster that may not exist yet -------------------------------------------------------- */
@@ -599,8 +606,8 @@ static void on_bootstrap_done(void *ctx, const struct joined *joined, const char
 {
     struct join_cluster *join = ctx;
     if (why != NULL) {
-        errf(&join->refusal, ERR_INVALID, "%s", why);
-        refuse(join);
+        errf(&join->fatal_error, ERR_INVALID, "%s", why);
+        fail_join(join);
         return;
     }
     if (joined == NULL) {
@@ -612,8 +619,8 @@ static void on_bootstrap_done(void *ctx, const struct joined *joined, const char
         join->done(join->ctx, NULL);
         return;
     }
-    if (record_result(join, &join->refusal) != ERR_OK) {
-        refuse(join);
+    if (record_result(join, &join->fatal_error) != ERR_OK) {
+        fail_join(join);
         return;
     }
     LOG_INFO(&join->log, "bootstrapping the cluster that all hosts have agreed on",
@@ -623,8 +630,8 @@ static void on_bootstrap_done(void *ctx, const struct joined *joined, const char
     join->done(join->ctx, NULL);
 }
 
-/* The others can poll this host only once it knows where to listen. Until then, as while its DNS name does not
- * exist yet, it can still join. */
+/* Starts or resumes the bootstrap if the flags allow one, and otherwise goes to step 1. A host that cannot find its
+ * own address in --join, as while its DNS name does not exist yet, cannot be polled, and can only join. */
 static void find_cluster(struct join_cluster *join)
 {
     struct errbuf why = {""};
@@ -641,8 +648,9 @@ static void find_cluster(struct join_cluster *join)
                  "cluster but not bootstrap a new one",
                  log_error(why.text));
         inspect_cluster(join);
-    } else if (needs_host && config_set_host(join->config, join->host, &join->refusal) != ERR_OK) {
-        refuse(join);
+    } else if (needs_host &&
+               config_set_host(join->config, join->host, &join->fatal_error) != ERR_OK) {
+        fail_join(join);
     } else if (join->may_bootstrap) {
         const struct client_options options = client_options_of(join);
         join_contact_free(&join->contact);
@@ -656,8 +664,8 @@ static void find_cluster(struct join_cluster *join)
 /* ---- adding this member ---------------------------------------------------------------------- */
 
 /* Records the member list, in which `self` is this member's ID, and completes the join. */
-static void finish(struct join_cluster *join, uint64_t self, Etcdserverpb__Member *const *members,
-                   size_t count)
+static void finish_join(struct join_cluster *join, uint64_t self,
+                        Etcdserverpb__Member *const *members, size_t count)
 {
     join->result = (struct joined){.member_id = self,
                                    .cluster_id = join->cluster_id,
@@ -675,11 +683,11 @@ static void finish(struct join_cluster *join, uint64_t self, Etcdserverpb__Membe
     if (err != ERR_OK || member_set_find(join->result.members, self) == NULL) {
         member_set_free(&join->result.members);
         join->result = (struct joined){0};
-        wait_for(join, "add this member", "its member list is invalid");
+        retry_later(join, "add this member", "its member list is invalid");
         return;
     }
-    if (record_result(join, &join->refusal) != ERR_OK) {
-        refuse(join);
+    if (record_result(join, &join->fatal_error) != ERR_OK) {
+        fail_join(join);
         return;
     }
     LOG_INFO(&join->log, "joined the cluster", log_hex("local-member-id", self),
@@ -691,15 +699,15 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
 {
     struct join_cluster *join = ctx;
     const Etcdserverpb__MemberAddResponse *added = reply;
-    /* These statuses are rejections. After any other, the outcome is unknown. */
-    join->may_be_added |=
+    /* Only these two statuses prove that the member was not added. */
+    join->may_have_been_added |=
         result->status != GRPC_FAILED_PRECONDITION && result->status != GRPC_UNIMPLEMENTED;
     if (join->config->read_replica && result->status == GRPC_UNIMPLEMENTED) {
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "cannot join with --read-replica: every member must run a release of etcd.c that "
              "supports read replicas (%s)",
              result->error);
-        refuse(join);
+        fail_join(join);
         return;
     }
     if (strstr(result->error, "too many learner") != NULL && join->learners.text[0] != 0) {
@@ -709,22 +717,22 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
              "cluster has %s); if that persists, check that learner's log, run `etcdctl member "
              "remove`, or set --dead-member-timeout",
              result->error, join->learners.text);
-        wait_for(join, "add this member", text.text);
+        retry_later(join, "add this member", text.text);
         return;
     }
-    if (!check_result(join, result, "add this member")) {
+    if (!require_success(join, result, "add this member")) {
         return;
     }
     if (added->header == NULL || added->header->cluster_id != join->cluster_id) {
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "an endpoint of --join leads to several clusters, and another one than %" PRIx64
              " has added this host as a learner: remove it there, and correct --join",
              join->cluster_id);
-        refuse(join);
+        fail_join(join);
         return;
     }
-    finish(join, added->member == NULL ? RAFT_NONE : added->member->id, added->members,
-           added->n_members);
+    finish_join(join, added->member == NULL ? RAFT_NONE : added->member->id, added->members,
+                added->n_members);
 }
 
 static void add_self(struct join_cluster *join)
@@ -742,8 +750,9 @@ static void add_self(struct join_cluster *join)
                         on_added);
 }
 
-/* Read replicas do not count against --max-learners. */
-static const char *name_learners(struct arena *arena, const Etcdserverpb__MemberListResponse *list)
+/* Lists the learners for an error message, without read replicas, which do not count against --max-learners. */
+static const char *describe_learners(struct arena *arena,
+                                     const Etcdserverpb__MemberListResponse *list)
 {
     const char *text = "";
     for (size_t i = 0; i < list->n_members && i < RAFT_MEMBERS_MAX; i++) {
@@ -758,34 +767,34 @@ static const char *name_learners(struct arena *arena, const Etcdserverpb__Member
     return text;
 }
 
-static void on_members(void *ctx, const struct join_findings *findings)
+static void on_phase2_members(void *ctx, const struct join_findings *findings)
 {
     struct join_cluster *join = ctx;
     const Etcdserverpb__MemberListResponse *list = findings->list;
-    if (!has_members(join, findings)) {
+    if (!require_member_list(join, findings)) {
         return;
     }
     struct arena scratch;
     arena_init(&scratch);
-    errf(&join->learners, ERR_OK, "%s", name_learners(&scratch, list));
+    errf(&join->learners, ERR_OK, "%s", describe_learners(&scratch, list));
     arena_fini(&scratch);
     const Etcdserverpb__Member *former = join_match_own_url(join->config, list);
-    if (!has_free_name(join, former)) {
+    if (!require_free_name(join, former)) {
         return;
     }
     if (former == NULL) {
         add_self(join);
-    } else if (former->name[0] == 0 && former->id == join->reserved) {
-        finish(join, former->id, list->members, list->n_members);
-    } else if (former->name[0] == 0 && former->islearner && join->may_be_added) {
-        remove_member(join, former);
+    } else if (former->name[0] == 0 && former->id == join->reserved_id) {
+        finish_join(join, former->id, list->members, list->n_members);
+    } else if (former->name[0] == 0 && former->islearner && join->may_have_been_added) {
+        remove_member(join, former); /* left by an earlier attempt whose response was lost */
     } else {
         /* The addresses are bound by now, so this process cannot claim the URL any more. */
-        errf(&join->refusal, ERR_INVALID,
+        errf(&join->fatal_error, ERR_INVALID,
              "member %" PRIx64 " was added with this host's peer URL while this host was joining; "
              "restart this host, unless another machine has taken its place",
              former->id);
-        refuse(join);
+        fail_join(join);
     }
 }
 
@@ -794,13 +803,13 @@ static void report_success(struct join_cluster *join)
     join->done(join->ctx, NULL);
 }
 
-static void add(struct join_cluster *join)
+static void start_adding(struct join_cluster *join)
 {
     if (join->result.member_id != RAFT_NONE) { /* The bootstrap has made this host a member. */
         schedule(join, 0, report_success);
         return;
     }
-    request_members(join, on_members);
+    request_members(join, on_phase2_members);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
@@ -812,15 +821,15 @@ struct join_cluster *join_cluster_new(struct env *env, struct loop *loop, struct
     join->loop = loop;
     join->config = config;
     join->log = config_log(config);
-    join->pause_ns = NS_PER_SEC;
+    join->backoff_ns = NS_PER_SEC;
     arena_init(&join->arena);
     timer_init(&join->timer, on_timer);
     join->may_bootstrap = config_bootstrap_size(config) > 0;
     return join;
 }
 
-static void begin(struct join_cluster *join, void (*phase)(struct join_cluster *join),
-                  join_cluster_done_fn *done, void *ctx)
+static void begin_phase(struct join_cluster *join, void (*phase)(struct join_cluster *join),
+                        join_cluster_done_fn *done, void *ctx)
 {
     join->done = done;
     join->ctx = ctx;
@@ -839,17 +848,17 @@ void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *don
             "--join takes precedence over --initial-cluster. To bootstrap a new cluster with "
             "--join, list the client URLs of all its hosts and set --cluster-size to their number");
     }
-    begin(join, find_cluster, done, ctx);
+    begin_phase(join, find_cluster, done, ctx);
 }
 
 void join_cluster_add(struct join_cluster *join, join_cluster_done_fn *done, void *ctx)
 {
-    begin(join, add, done, ctx);
+    begin_phase(join, start_adding, done, ctx);
 }
 
 const char *join_cluster_obstacle(const struct join_cluster *join)
 {
-    return join->obstacle.text;
+    return join->retry_reason.text;
 }
 
 bool join_cluster_must_restore(const struct join_cluster *join)

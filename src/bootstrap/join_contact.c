@@ -1,3 +1,11 @@
+/* After the login, each endpoint gets up to three concurrent calls. Most endpoints implement only some of them:
+ *
+ *   list     MemberList, which any running member serves
+ *   report   etcd.c's Report, with the member's --join settings and its connections to peers
+ *   poll     the Poll of bootstrap.h, which only a host without data serves
+ *
+ * The last two identify the cluster, and are omitted once its ID is known. done() is called when every reachable
+ * endpoint has responded, or STRAGGLER_NS after the first list, or at the first list of a known cluster. */
 #include "bootstrap/join_contact.h"
 
 #include "base/mem.h"
@@ -6,7 +14,7 @@
 #include "net/client/grpc_client.h"
 #include "storage/password_file.h"
 
-#define RESPONSE_NS (10 * NS_PER_SEC)
+#define RESPONSE_TIMEOUT_NS (10 * NS_PER_SEC)
 /* Once one endpoint has sent a list, the others get this long. One that takes longer counts as silent, which
  * can only delay a join. */
 #define STRAGGLER_NS (2 * NS_PER_SEC)
@@ -18,8 +26,8 @@ struct endpoint_calls {
     struct client_call report;
     struct client_call poll;
     unsigned pending;
-    bool is_down;
-    struct member empty_host;
+    bool is_down;             /* Connecting has failed, so the pending calls are not waited for. */
+    struct member empty_host; /* from the response to `poll` */
 };
 
 struct join_contact {
@@ -27,21 +35,22 @@ struct join_contact {
     const struct log *log;
     struct arena arena;
     struct client *client;
-    uint64_t cluster_id;
+    uint64_t cluster_id; /* 0: not known yet */
     struct endpoint_calls *calls;
     struct join_findings findings;
-    bool is_collecting;
-    struct timer timer;          /* It ends the wait for responses. */
-    const struct remote *source; /* This endpoint has sent the list. */
+    bool is_collecting;                 /* from the login until done() */
+    struct timer timer;                 /* It ends the wait for responses. */
+    const struct remote *list_endpoint; /* the sender of findings.list */
     join_contact_fn *done;
     void *ctx;
-    struct client_call change;
+    struct client_call change; /* for join_contact_change() */
     enum method_id change_method;
     client_rpc_fn *change_done;
 };
 
-/* A rejection explains more than a timeout, or than an empty host that is not ready. */
-static void note_failure(struct join_contact *contact, uint32_t status, const char *error)
+/* Records why there is no member list. A later error replaces an earlier one only if that was a timeout or
+ * UNAVAILABLE, because a rejection explains more. */
+static void record_failure(struct join_contact *contact, uint32_t status, const char *error)
 {
     struct client_result *failure = &contact->findings.failure;
     LOG_DEBUG(contact->log, "an endpoint of --join has sent no member list", log_error(error));
@@ -52,7 +61,7 @@ static void note_failure(struct join_contact *contact, uint32_t status, const ch
     }
 }
 
-static void end_if_complete(struct join_contact *contact)
+static void schedule_done_if_complete(struct join_contact *contact)
 {
     bool has_known_cluster = contact->cluster_id != 0 && contact->findings.list != NULL;
     for (size_t i = 0; i < contact->findings.count && !has_known_cluster; i++) {
@@ -63,19 +72,20 @@ static void end_if_complete(struct join_contact *contact)
     timer_start(contact->loop, &contact->timer, loop_now(contact->loop));
 }
 
-/* Returns NULL if the call has failed, or the response is invalid. */
-static void *keep_response(struct join_contact *contact, const ProtobufCMessageDescriptor *type,
-                           const struct client_result *result, struct slice reply)
+/* Decodes a response into the arena. Returns NULL if the call has failed, or the response is invalid. */
+static void *decode_response(struct join_contact *contact, const ProtobufCMessageDescriptor *type,
+                             const struct client_result *result, struct slice reply)
 {
     void *message = NULL;
-    struct slice kept = slice_of(arena_dup(&contact->arena, reply.data, reply.len), reply.len);
+    struct slice reply_copy =
+        slice_of(arena_dup(&contact->arena, reply.data, reply.len), reply.len);
     return result->status == GRPC_OK &&
-                   pb_decode(&contact->arena, type, kept, &message, NULL) == ERR_OK
+                   pb_decode(&contact->arena, type, reply_copy, &message, NULL) == ERR_OK
                ? message
                : NULL;
 }
 
-static void note_header(struct join_endpoint *endpoint, const Etcdserverpb__ResponseHeader *header)
+static void record_ids(struct join_endpoint *endpoint, const Etcdserverpb__ResponseHeader *header)
 {
     if (header != NULL && header->cluster_id != 0) {
         endpoint->cluster_id = header->cluster_id;
@@ -83,31 +93,33 @@ static void note_header(struct join_endpoint *endpoint, const Etcdserverpb__Resp
     }
 }
 
-static void read_list(struct endpoint_calls *calls, const struct client_result *result,
-                      struct slice reply)
+static void on_member_list(struct endpoint_calls *calls, const struct client_result *result,
+                           struct slice reply)
 {
     struct join_contact *contact = calls->contact;
     Etcdserverpb__MemberListResponse *list =
-        keep_response(contact, &etcdserverpb__member_list_response__descriptor, result, reply);
+        decode_response(contact, &etcdserverpb__member_list_response__descriptor, result, reply);
     if (list == NULL) {
-        note_failure(contact, result->status == GRPC_OK ? GRPC_INTERNAL : result->status,
-                     result->status == GRPC_OK ? "the member list is invalid" : result->error);
+        record_failure(contact, result->status == GRPC_OK ? GRPC_INTERNAL : result->status,
+                       result->status == GRPC_OK ? "the member list is invalid" : result->error);
         return;
     }
     if (list->header == NULL) {
         list->header = pb_new(&contact->arena, &etcdserverpb__response_header__descriptor);
     }
-    note_header(calls->endpoint, list->header);
+    record_ids(calls->endpoint, list->header);
     if (contact->cluster_id != 0 && contact->cluster_id != list->header->cluster_id) {
-        note_failure(contact, GRPC_UNAVAILABLE, "an endpoint of --join now serves another cluster");
+        record_failure(contact, GRPC_UNAVAILABLE,
+                       "an endpoint of --join now serves another cluster");
     } else if (contact->findings.list == NULL || contact->findings.list->header->cluster_id == 0) {
+        /* Keep the first list, unless it had no cluster ID, as from a gRPC proxy. */
         contact->findings.list = list;
-        contact->source = calls->list.remote;
+        contact->list_endpoint = calls->list.remote;
         timer_start(contact->loop, &contact->timer, loop_now(contact->loop) + STRAGGLER_NS);
     }
 }
 
-/* Most endpoints reject one or two of the three calls, which only means that they are another kind of server. */
+/* Handles the response to any of the three calls. A failed report or poll only means another kind of server. */
 static void contact_on_response(struct client_call *call, const struct client_result *result,
                                 struct slice reply)
 {
@@ -118,27 +130,27 @@ static void contact_on_response(struct client_call *call, const struct client_re
         return;
     }
     if (call == &calls->list) {
-        read_list(calls, result, reply);
+        on_member_list(calls, result, reply);
     } else if (call == &calls->report) {
         const Etcdcpb__ReportResponse *report =
-            keep_response(contact, &etcdcpb__report_response__descriptor, result, reply);
+            decode_response(contact, &etcdcpb__report_response__descriptor, result, reply);
         if (report != NULL && report->status != NULL) {
             calls->endpoint->report = report;
-            note_header(calls->endpoint, report->status->header);
+            record_ids(calls->endpoint, report->status->header);
         }
     } else {
         const Etcdcpb__PollResponse *poll =
-            keep_response(contact, &etcdcpb__poll_response__descriptor, result, reply);
+            decode_response(contact, &etcdcpb__poll_response__descriptor, result, reply);
         if (poll != NULL &&
             member_decode_row(pb_bytes(poll->member), &calls->empty_host, &why) == ERR_OK) {
             calls->endpoint->empty_host = &calls->empty_host;
         }
     }
     calls->pending--;
-    end_if_complete(contact);
+    schedule_done_if_complete(contact);
 }
 
-/* A call to an endpoint that refuses connections would wait until its deadline. */
+/* Stops waiting for an endpoint as soon as connecting fails, instead of at the deadline of its calls. */
 static void contact_on_connection(void *ctx, const char *endpoint, bool is_connected,
                                   const char *why)
 {
@@ -149,8 +161,8 @@ static void contact_on_connection(void *ctx, const char *endpoint, bool is_conne
         }
     }
     if (contact->is_collecting && !is_connected) {
-        note_failure(contact, GRPC_UNAVAILABLE, why);
-        end_if_complete(contact);
+        record_failure(contact, GRPC_UNAVAILABLE, why);
+        schedule_done_if_complete(contact);
     }
 }
 
@@ -161,7 +173,7 @@ static void start_call(struct endpoint_calls *calls, struct client_call *call, c
     *call = (struct client_call){
         .path = path,
         .request = request,
-        .deadline = loop_now(contact->loop) + RESPONSE_NS,
+        .deadline = loop_now(contact->loop) + RESPONSE_TIMEOUT_NS,
         .remote = client_endpoint(contact->client, slice_str(calls->endpoint->text)),
         .done = contact_on_response,
         .ctx = calls,
@@ -176,8 +188,8 @@ static void contact_on_login(struct client *, const struct client_result *result
     Etcdserverpb__MemberListRequest list = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     Etcdcpb__ReportRequest report = ETCDCPB__REPORT_REQUEST__INIT;
     if (result->status != GRPC_OK) {
-        note_failure(contact, result->status, result->error);
-        end_if_complete(contact);
+        record_failure(contact, result->status, result->error);
+        schedule_done_if_complete(contact);
         return;
     }
     list.linearizable = true;
@@ -193,7 +205,7 @@ static void contact_on_login(struct client *, const struct client_result *result
             start_call(calls, &calls->poll, BOOTSTRAP_POLL_PATH, SLICE_EMPTY);
         }
     }
-    end_if_complete(contact);
+    schedule_done_if_complete(contact);
 }
 
 static void contact_on_timer(struct timer *timer)
@@ -201,7 +213,7 @@ static void contact_on_timer(struct timer *timer)
     struct join_contact *contact = CONTAINER_OF(timer, struct join_contact, timer);
     contact->is_collecting = false;
     if (contact->findings.failure.status == GRPC_OK) {
-        note_failure(contact, GRPC_UNAVAILABLE, client_connection_error(contact->client));
+        record_failure(contact, GRPC_UNAVAILABLE, client_connection_error(contact->client));
     }
     contact->done(contact->ctx, &contact->findings);
 }
@@ -212,16 +224,16 @@ FALLIBLE join_contact_start(struct env *env, struct loop *loop,
                             struct errbuf *why)
 {
     struct join_contact *contact = NEW(struct join_contact);
-    struct client_options own = *options;
+    struct client_options client_options = *options;
     *contact = (struct join_contact){
         .loop = loop, .log = options->log, .cluster_id = cluster_id, .done = done, .ctx = ctx};
     arena_init(&contact->arena);
     timer_init(&contact->timer, contact_on_timer);
-    own.log = NULL; /* The client would warn of every rejected call. */
-    own.dial_timeout_ns = RESPONSE_NS;
-    own.on_connection = contact_on_connection;
-    own.connection_ctx = contact;
-    enum err err = client_new(env, loop, &own, &contact->client, why);
+    client_options.log = NULL; /* The client would warn of every rejected call. */
+    client_options.dial_timeout_ns = RESPONSE_TIMEOUT_NS;
+    client_options.on_connection = contact_on_connection;
+    client_options.connection_ctx = contact;
+    enum err err = client_new(env, loop, &client_options, &contact->client, why);
     if (err != ERR_OK) {
         join_contact_free(&contact);
         return err;
@@ -249,7 +261,7 @@ static void contact_on_changed(struct client_call *call, const struct client_res
                                                  .error = "the response is invalid"};
     struct join_contact *contact = call->ctx;
     void *message =
-        keep_response(contact, method_get(contact->change_method)->spec.response, result, reply);
+        decode_response(contact, method_get(contact->change_method)->spec.response, result, reply);
     contact->change_done(contact->ctx,
                          result->status == GRPC_OK && message == NULL ? &invalid : result, message);
 }
@@ -257,20 +269,20 @@ static void contact_on_changed(struct client_call *call, const struct client_res
 void join_contact_change(struct join_contact *contact, enum method_id method, const void *request,
                          client_rpc_fn *done)
 {
-    ASSERT(contact->source != NULL);
+    ASSERT(contact->list_endpoint != NULL);
     ASSERT(contact->change_done == NULL);
-    struct grpc_metadata *mark = ARENA_NEW(&contact->arena, struct grpc_metadata);
-    *mark =
+    struct grpc_metadata *automatic_flag = ARENA_NEW(&contact->arena, struct grpc_metadata);
+    *automatic_flag =
         (struct grpc_metadata){.name = SLICE(METHOD_AUTOMATIC_METADATA), .value = SLICE("true")};
     contact->change_method = method;
     contact->change_done = done;
     contact->change = (struct client_call){
         .path = method_path(method),
         .request = pb_encode_arena(request, &contact->arena),
-        .deadline = loop_now(contact->loop) + RESPONSE_NS,
-        .remote = contact->source,
-        .metadata = mark,
-        .metadata_count = method == METHOD_MEMBER_REMOVE,
+        .deadline = loop_now(contact->loop) + RESPONSE_TIMEOUT_NS,
+        .remote = contact->list_endpoint,
+        .metadata = automatic_flag,
+        .metadata_count = method == METHOD_MEMBER_REMOVE, /* Only a removal has the flag. */
         .done = contact_on_changed,
         .ctx = contact,
     };
@@ -293,9 +305,9 @@ void join_contact_free(struct join_contact **contact_ptr)
     *contact_ptr = NULL;
 }
 
-/* The status of an unknown user, who may be the name of a client certificate, is that of a cluster that has too many
- * learners. */
-bool join_is_refusal(const struct client_result *result)
+/* An unknown user, such as the name in a client certificate, is recognized by the message. Its status code is the
+ * same as that of "too many learners", which is transient. */
+bool join_is_permanent_error(const struct client_result *result)
 {
     return result->status == GRPC_INVALID_ARGUMENT || result->status == GRPC_PERMISSION_DENIED ||
            result->status == GRPC_UNAUTHENTICATED || result->status == GRPC_UNIMPLEMENTED ||
@@ -310,8 +322,9 @@ FALLIBLE join_read_password(const struct config *config, struct disk *disk, stru
     return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot use --join-password-file");
 }
 
-/* A pipe has the size 0. It can be read only once, which is left to the setup of root. */
-static bool has_root_password(const struct config *config, struct disk *disk)
+/* Returns true if --initial-root-password-file is a non-empty file. A pipe, whose size is 0, does not count: it can
+ * be read only once, and creating the root user needs that read. */
+static bool has_root_password_file(const struct config *config, struct disk *disk)
 {
     const char *path = config->initial_root_password_file;
     struct file_info info = {0};
@@ -326,7 +339,7 @@ FALLIBLE join_set_credentials(const struct config *config, struct disk *disk, st
     const char *colon = strchr(user, ':');
     if (*file_password == NULL && config->join_password_file[0] != 0) {
         TRY(join_read_password(config, disk, arena, file_password, why));
-    } else if (*file_password == NULL && user[0] == 0 && has_root_password(config, disk)) {
+    } else if (*file_password == NULL && user[0] == 0 && has_root_password_file(config, disk)) {
         struct log log = config_log(config);
         enum err err = password_file_read(disk, &log, config->initial_root_password_file, arena,
                                           file_password, why);

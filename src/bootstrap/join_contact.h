@@ -40,7 +40,7 @@ void join_contact_change(struct join_contact *contact, enum method_id method, co
 void join_contact_free(struct join_contact **contact);
 
 /* Returns true for a failure that the operator has to correct. Any other may be transient. */
-bool join_is_refusal(const struct client_result *result);
+bool join_is_permanent_error(const struct client_result *result);
 
 /* Reads --join-password-file into the arena. The file holds one line; its line ending is not part of the password.
  * Reading a pipe blocks until its writer closes it, which is harmless: no client is served yet. */

@@ -1,3 +1,8 @@
+/* join_match.h gives the rules and their reasons. join_match_check() applies them in this order:
+ *
+ * 1. All endpoints that responded must belong to the same cluster.
+ * 2. If this host has a token, the cluster must confirm it, or at least not contradict it.
+ * 3. Enough of the --join endpoints must belong to members of the cluster (check_endpoints()). */
 #include "bootstrap/join_match.h"
 
 #include "base/mem.h"
@@ -12,14 +17,14 @@
 #define DEFAULT_PEER_URL "http://localhost:2380"
 
 /* The arguments of one join_match_check(). */
-struct evidence {
+struct match_input {
     struct arena arena;
     const struct config *config;
     const Etcdserverpb__MemberListResponse *list;
     const struct join_endpoint *endpoints;
     size_t count;
-    Etcdcpb__JoinSettings own;
-    bool lists_this_host;
+    Etcdcpb__JoinSettings own_settings;
+    bool has_own_peer_url; /* A member in `list` has this host's peer URL. */
 };
 
 /* Returns "host:port", or the text itself if it is no endpoint. */
@@ -31,6 +36,7 @@ static const char *address_of(struct arena *arena, const char *text)
                : text;
 }
 
+/* Hashes the token as the ID of a member without URLs. */
 uint64_t join_match_token(const struct config *config)
 {
     const char *token = config->initial_cluster_token;
@@ -46,6 +52,7 @@ void join_match_settings(const struct config *config, Etcdcpb__JoinSettings *out
     out->cluster_size = config->cluster_size;
     for (size_t i = 0; i < config->join.count; i++) {
         const char *address = address_of(&arena, config->join.items[i]);
+        /* Sum the hashes of the addresses, so that their order does not matter. ids_member() serves as the hash. */
         out->endpoints += endpoint_is_blank(address) ? 0 : ids_member(&address, 1, "");
     }
     arena_fini(&arena);
@@ -82,8 +89,9 @@ static const Etcdcpb__JoinSettings *settings_of(const struct join_endpoint *endp
 
 /* ---- the token ------------------------------------------------------------------------------- */
 
-/* The first member of a cluster that has grown often began with the default peer URL. */
-static bool has_id_from(const Etcdserverpb__MemberListResponse *list, const char *token)
+/* Returns true if some member's ID is the hash of `token` and its peer URLs. The default peer URL is tried too,
+ * because the first member of a cluster that has grown often began with it. */
+static bool has_id_derived_from(const Etcdserverpb__MemberListResponse *list, const char *token)
 {
     static const char *const default_url = DEFAULT_PEER_URL;
     for (size_t i = 0; i < list->n_members; i++) {
@@ -97,37 +105,40 @@ static bool has_id_from(const Etcdserverpb__MemberListResponse *list, const char
     return false;
 }
 
-static bool is_token_confirmed(const struct evidence *evidence)
+/* Returns true if a member runs with this host's token, or has an ID that was derived from it. */
+static bool is_token_confirmed(const struct match_input *input)
 {
-    if (evidence->own.token == 0) {
+    if (input->own_settings.token == 0) {
         return false;
     }
-    for (size_t i = 0; i < evidence->count; i++) {
-        const Etcdcpb__JoinSettings *settings = settings_of(&evidence->endpoints[i]);
-        if (settings != NULL && settings->token == evidence->own.token) {
+    for (size_t i = 0; i < input->count; i++) {
+        const Etcdcpb__JoinSettings *settings = settings_of(&input->endpoints[i]);
+        if (settings != NULL && settings->token == input->own_settings.token) {
             return true;
         }
     }
-    return has_id_from(evidence->list, evidence->config->initial_cluster_token);
+    return has_id_derived_from(input->list, input->config->initial_cluster_token);
 }
 
-/* The cluster ID is the hash of the initial members' IDs. */
-static bool has_only_initial_members(struct evidence *evidence)
+/* Returns true if the members are exactly the initial ones, in which case their IDs hash to the cluster ID. */
+static bool has_only_initial_members(struct match_input *input)
 {
-    const Etcdserverpb__MemberListResponse *list = evidence->list;
-    uint64_t *ids = arena_alloc(&evidence->arena, (list->n_members + 1) * sizeof(*ids));
+    const Etcdserverpb__MemberListResponse *list = input->list;
+    uint64_t *ids = arena_alloc(&input->arena, (list->n_members + 1) * sizeof(*ids));
     for (size_t i = 0; i < list->n_members; i++) {
         ids[i] = list->members[i]->id;
     }
     return ids_cluster(ids, list->n_members) == list->header->cluster_id;
 }
 
-static FALLIBLE check_unconfirmed_token(struct evidence *evidence, struct errbuf *why)
+/* Fails if the cluster contradicts this host's token: a member runs with another one, or the IDs come from another
+ * one. They do if an ID comes from the default token, or if all initial IDs are present and none has matched. */
+static FALLIBLE check_unconfirmed_token(struct match_input *input, struct errbuf *why)
 {
-    const char *token = evidence->config->initial_cluster_token;
-    uint64_t cluster_id = evidence->list->header->cluster_id;
-    for (size_t i = 0; i < evidence->count; i++) {
-        const struct join_endpoint *endpoint = &evidence->endpoints[i];
+    const char *token = input->config->initial_cluster_token;
+    uint64_t cluster_id = input->list->header->cluster_id;
+    for (size_t i = 0; i < input->count; i++) {
+        const struct join_endpoint *endpoint = &input->endpoints[i];
         const Etcdcpb__JoinSettings *settings = settings_of(endpoint);
         if (settings != NULL && settings->token != 0) {
             return errf(why, ERR_INVALID,
@@ -136,8 +147,8 @@ static FALLIBLE check_unconfirmed_token(struct evidence *evidence, struct errbuf
                         cluster_id, endpoint->text, token);
         }
     }
-    if (!evidence->lists_this_host &&
-        (has_id_from(evidence->list, DEFAULT_TOKEN) || has_only_initial_members(evidence))) {
+    if (!input->has_own_peer_url &&
+        (has_id_derived_from(input->list, DEFAULT_TOKEN) || has_only_initial_members(input))) {
         return errf(why, ERR_INVALID,
                     "refusing to join cluster %" PRIx64 ": its member IDs were not derived from "
                     "--initial-cluster-token %s; correct --join, or omit the token if this is the "
@@ -149,6 +160,8 @@ static FALLIBLE check_unconfirmed_token(struct evidence *evidence, struct errbuf
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
+/* Returns true if the endpoint leads to `member`: by the ID that it reported, or else by the peer URL of the empty
+ * host there, or by the member's client URLs. */
 static bool is_endpoint_of(struct arena *arena, const struct join_endpoint *endpoint,
                            const Etcdserverpb__Member *member)
 {
@@ -170,85 +183,96 @@ static bool is_endpoint_of(struct arena *arena, const struct join_endpoint *endp
     return false;
 }
 
-static bool is_listed(struct evidence *evidence, const Etcdserverpb__Member *member,
-                      bool counts_empty_hosts)
+/* Returns true if some --join endpoint leads to `member`. Empty hosts, which wait to bootstrap, count only on
+ * request. */
+static bool has_endpoint(struct match_input *input, const Etcdserverpb__Member *member,
+                         bool counts_empty_hosts)
 {
-    for (size_t i = 0; i < evidence->count; i++) {
-        const struct join_endpoint *endpoint = &evidence->endpoints[i];
+    for (size_t i = 0; i < input->count; i++) {
+        const struct join_endpoint *endpoint = &input->endpoints[i];
         if ((counts_empty_hosts || endpoint->empty_host == NULL) &&
-            is_endpoint_of(&evidence->arena, endpoint, member)) {
+            is_endpoint_of(&input->arena, endpoint, member)) {
             return true;
         }
     }
     return false;
 }
 
-static bool is_accounted_for(struct evidence *evidence, const struct join_endpoint *endpoint)
+/* Returns true if the endpoint leads to a listed member, or has responded as a member itself. */
+static bool belongs_to_cluster(struct match_input *input, const struct join_endpoint *endpoint)
 {
-    for (size_t i = 0; i < evidence->list->n_members; i++) {
-        if (is_endpoint_of(&evidence->arena, endpoint, evidence->list->members[i])) {
+    for (size_t i = 0; i < input->list->n_members; i++) {
+        if (is_endpoint_of(&input->arena, endpoint, input->list->members[i])) {
             return true;
         }
     }
     return endpoint->member_id != 0;
 }
 
-static bool has_outsider(struct evidence *evidence)
+static bool has_unlisted_voter(struct match_input *input)
 {
-    for (size_t i = 0; i < evidence->list->n_members; i++) {
-        const Etcdserverpb__Member *member = evidence->list->members[i];
-        if (!member->islearner && !is_listed(evidence, member, true)) {
+    for (size_t i = 0; i < input->list->n_members; i++) {
+        const Etcdserverpb__Member *member = input->list->members[i];
+        if (!member->islearner && !has_endpoint(input, member, true)) {
             return true;
         }
     }
     return false;
 }
 
-static bool has_same_settings(const struct evidence *evidence)
+/* Returns true if some member has the same --join, or has no --join and the same --cluster-size. */
+static bool has_same_settings(const struct match_input *input)
 {
-    for (size_t i = 0; i < evidence->count; i++) {
-        const Etcdcpb__JoinSettings *settings = settings_of(&evidence->endpoints[i]);
-        if (settings != NULL && (settings->endpoints == evidence->own.endpoints ||
+    for (size_t i = 0; i < input->count; i++) {
+        const Etcdcpb__JoinSettings *settings = settings_of(&input->endpoints[i]);
+        if (settings != NULL && (settings->endpoints == input->own_settings.endpoints ||
                                  (settings->endpoints == 0 && settings->cluster_size > 0 &&
-                                  settings->cluster_size == evidence->own.cluster_size))) {
+                                  settings->cluster_size == input->own_settings.cluster_size))) {
             return true;
         }
     }
     return false;
 }
 
-static FALLIBLE check_list(struct evidence *evidence, bool has_same_token, struct errbuf *why)
+static FALLIBLE check_endpoints(struct match_input *input, bool has_same_token, struct errbuf *why)
 {
-    const Etcdserverpb__MemberListResponse *list = evidence->list;
-    bool is_contained = !has_outsider(evidence);
-    uint64_t size = config_bootstrap_size(evidence->config);
-    size_t endpoint_count = 0;
-    size_t member_count = 0;
-    const char *unknown = "";
-    if ((has_same_token || has_same_settings(evidence)) &&
-        (is_contained || evidence->lists_this_host)) {
+    const Etcdserverpb__MemberListResponse *list = input->list;
+    bool are_all_voters_listed = !has_unlisted_voter(input);
+    uint64_t bootstrap_size = config_bootstrap_size(input->config);
+    size_t matched_endpoints = 0;
+    size_t matched_members = 0;
+    const char *unmatched_endpoint = "";
+    /* Accept a cluster that expects this host, however small it is. */
+    if ((has_same_token || has_same_settings(input)) &&
+        (are_all_voters_listed || input->has_own_peer_url)) {
         return ERR_OK;
     }
-    for (size_t i = 0; i < evidence->count; i++) {
-        const struct join_endpoint *endpoint = &evidence->endpoints[i];
+    for (size_t i = 0; i < input->count; i++) {
+        const struct join_endpoint *endpoint = &input->endpoints[i];
         bool is_empty = endpoint->empty_host != NULL;
-        bool is_known = (is_contained || !is_empty) && is_accounted_for(evidence, endpoint);
-        endpoint_count += is_known;
-        unknown = is_known ? unknown : endpoint->text;
-        size = size == 0 && is_empty ? evidence->count : size;
+        /* An empty host at a member's address counts only if --join covers all voters. */
+        bool is_matched =
+            (are_all_voters_listed || !is_empty) && belongs_to_cluster(input, endpoint);
+        matched_endpoints += is_matched;
+        unmatched_endpoint = is_matched ? unmatched_endpoint : endpoint->text;
+        /* An empty host shows that --join is a list for a bootstrap, even if this host's flags allow none. */
+        bootstrap_size = bootstrap_size == 0 && is_empty ? input->count : bootstrap_size;
     }
     for (size_t i = 0; i < list->n_members; i++) {
-        member_count += is_listed(evidence, list->members[i], is_contained);
+        matched_members += has_endpoint(input, list->members[i], are_all_voters_listed);
     }
-    if (size > 0 ? endpoint_count == evidence->count || member_count > size / 2
-                 : is_contained || 2 * endpoint_count >= evidence->count) {
+    /* A list for a bootstrap needs all endpoints to match, or a quorum of the cluster size. Any other list needs to
+     * cover all voters, or half of its endpoints to match. */
+    if (bootstrap_size > 0
+            ? matched_endpoints == input->count || matched_members > bootstrap_size / 2
+            : are_all_voters_listed || 2 * matched_endpoints >= input->count) {
         return ERR_OK;
     }
     return errf(why, ERR_AGAIN,
                 "refusing to join cluster %" PRIx64 ": only %zu of the %zu --join endpoints belong "
                 "to it (%s does not), so it may be an unrelated cluster at a reused address; if "
                 "it is the intended one, list only its members in --join",
-                list->header->cluster_id, endpoint_count, evidence->count, unknown);
+                list->header->cluster_id, matched_endpoints, input->count, unmatched_endpoint);
 }
 
 FALLIBLE join_match_check(const struct config *config, const Etcdserverpb__MemberListResponse *list,
@@ -263,21 +287,21 @@ FALLIBLE join_match_check(const struct config *config, const Etcdserverpb__Membe
                         list->header->cluster_id, endpoints[i].cluster_id, endpoints[i].text);
         }
     }
-    struct evidence evidence = {.config = config,
+    struct match_input input = {.config = config,
                                 .list = list,
                                 .endpoints = endpoints,
                                 .count = count,
-                                .lists_this_host = join_match_own_url(config, list) != NULL};
-    arena_init(&evidence.arena);
-    join_match_settings(config, &evidence.own);
-    bool has_same_token = is_token_confirmed(&evidence);
+                                .has_own_peer_url = join_match_own_url(config, list) != NULL};
+    arena_init(&input.arena);
+    join_match_settings(config, &input.own_settings);
+    bool has_same_token = is_token_confirmed(&input);
     enum err err = ERR_OK;
-    if (evidence.own.token != 0 && !has_same_token && !PLANTED(join_ignores_token)) {
-        err = check_unconfirmed_token(&evidence, why);
+    if (input.own_settings.token != 0 && !has_same_token && !PLANTED(join_ignores_token)) {
+        err = check_unconfirmed_token(&input, why);
     }
     if (err == ERR_OK && !PLANTED(join_ignores_list)) {
-        err = check_list(&evidence, has_same_token, why);
+        err = check_endpoints(&input, has_same_token, why);
     }
-    arena_fini(&evidence.arena);
+    arena_fini(&input.arena);
     return err;
 }

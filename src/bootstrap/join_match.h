@@ -7,14 +7,15 @@
  * a confirmation, a member that runs with another token contradicts it. So do IDs that were derived from another
  * token, unless the cluster lists this host's peer URL: `member update` and a restore also cause such IDs.
  *
- * The list. An *outsider* is a voter that no endpoint leads to or names.
+ * The list of endpoints. A voter is *unlisted* if no endpoint leads to it or names it. The cluster "accounts for"
+ * an endpoint that belongs to one of its members. An empty host is one without data that waits to bootstrap.
  *
  *   - A list with which hosts may bootstrap names all voters. The cluster has to account for all endpoints, or for
- *     a quorum of --cluster-size. An empty host at a member's address counts only if there is no outsider.
- *   - Any other list names some members. A cluster with outsiders has to account for half of the endpoints.
+ *     a quorum of --cluster-size. An empty host at a member's address counts only if no voter is unlisted.
+ *   - Any other list names some members. A cluster with unlisted voters has to account for half of the endpoints.
  *   - A cluster that expects this host may be smaller, as while it grows from one member. It has the same token
- *     or the same --join, or it has no --join and the same --cluster-size. It must also have no outsider, or list
- *     this host's peer URL, because command lines get copied.
+ *     or the same --join, or it has no --join and the same --cluster-size. It must also have no unlisted voter, or
+ *     list this host's peer URL, because command lines get copied.
  *
  * Threads: any; the functions are pure. */
 #ifndef BOOTSTRAP_JOIN_MATCH_H

@@ -7,6 +7,7 @@
 
 #define RESPONSE_LEN_MAX 4096
 
+/* The request to one endpoint. */
 struct survey_call {
     struct client_call call;
     const char *endpoint;
@@ -25,6 +26,7 @@ void join_client_options(const struct config *config, struct client_options *out
     const struct config_tls *own = &config->client_tls;
     bool has_cert = config->join_cert[0] != 0;
     *out = (struct client_options){
+        /* Also use members that have not rejoined their cluster since they started. */
         .is_inspector = true,
         .endpoints = config->join.items,
         .endpoint_count = config->join.count,
@@ -74,16 +76,16 @@ FALLIBLE join_survey_start(struct env *env, struct loop *loop, const struct conf
     survey->on_response = on_response;
     survey->ctx = ctx;
     for (size_t i = 0; i < client_endpoint_count(client); i++) {
-        struct survey_call *one = ARENA_NEW(&survey->arena, struct survey_call);
-        one->endpoint = client_endpoint_text(client, i);
-        one->call = (struct client_call){
+        struct survey_call *request = ARENA_NEW(&survey->arena, struct survey_call);
+        request->endpoint = client_endpoint_text(client, i);
+        request->call = (struct client_call){
             .path = method_path(METHOD_AUTH_STATUS),
             .deadline = UINT64_MAX,
-            .remote = client_endpoint(client, slice_str(one->endpoint)),
+            .remote = client_endpoint(client, slice_str(request->endpoint)),
             .done = on_survey_reply,
             .ctx = survey,
         };
-        client_call_start(client, &one->call);
+        client_call_start(client, &request->call);
     }
     *out = survey;
     return ERR_OK;

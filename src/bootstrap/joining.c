@@ -1,4 +1,7 @@
-/* Source: upstream's bootstrapExistingClusterNoWAL. The other members are queried one at a time, in the order of
+/* Fetches GET /members from another member and matches the list with --initial-cluster, which yields this member's
+ * ID. Then it checks the cluster version with GET /version.
+ *
+ * Source: upstream's bootstrapExistingClusterNoWAL. The other members are queried one at a time, in the order of
  * their URLs. Upstream trusts the first response. Here the next member is tried if a list does not match
  * --initial-cluster, because a member that has just joined may still be replaying older membership changes. */
 #include "bootstrap/joining.h"
@@ -15,7 +18,7 @@
 
 #include <stdlib.h>
 
-#define RESPONSE_NS (10 * NS_PER_SEC)
+#define RESPONSE_TIMEOUT_NS (10 * NS_PER_SEC)
 #define RESPONSE_LEN_MAX ((size_t)1 << 20)
 #define NO_CLUSTER_INFO                                                                            \
     "cannot fetch cluster info from peer urls: could not retrieve cluster information from the "   \
@@ -29,14 +32,15 @@ struct joining {
     struct url_map map; /* --initial-cluster */
     const char **urls;  /* of the others, sorted */
     size_t url_count;
-    size_t next;
+    size_t next_url; /* index into `urls` */
     struct http_client *client;
     struct tls *tls;
     struct http_fetch *fetch;
     struct joined joined; /* from the accepted list; has members only while /version is requested */
-    struct same_urls same;
-    struct errbuf refusal; /* why the flags or the first member list were rejected; "": no error */
-    struct timer timer;    /* reports a failure from the loop */
+    struct same_urls url_comparer; /* compares URLs by their resolved addresses */
+    /* Why the flags or the first member list were rejected; "": no error. */
+    struct errbuf first_error;
+    struct timer timer; /* reports a failure from the loop */
     joining_done_fn *done;
     void *ctx;
 };
@@ -44,17 +48,17 @@ struct joining {
 FALLIBLE joining_is_due(const struct config *config, struct disk *disk, bool *out,
                         struct errbuf *why)
 {
-    bool has_log = false;
+    bool has_wal = false;
     *out = false;
     if (strcmp(config->initial_cluster_state, "existing") != 0) {
         return ERR_OK;
     }
-    TRY(wal_exists(disk, config_wal_dir(config), &has_log, why));
-    if (!has_log && config->discovery[0] != 0) {
+    TRY(wal_exists(disk, config_wal_dir(config), &has_wal, why));
+    if (!has_wal && config->discovery[0] != 0) {
         return errf(why, ERR_INVALID,
                     "discovery URL should not be set when joining existing initial cluster");
     }
-    *out = !has_log;
+    *out = !has_wal;
     return ERR_OK;
 }
 
@@ -74,12 +78,12 @@ FALLIBLE joining_read_members(const struct config *config, const struct resolver
 /* ---- responses ------------------------------------------------------------------------------ */
 
 /* Parses one entry of the member list into `out`, which the caller releases. */
-static FALLIBLE read_member(struct joining *joining, const struct json *one, struct url_list *urls,
+static FALLIBLE read_member(struct joining *joining, const struct json *row, struct url_list *urls,
                             struct member *out, struct errbuf *why)
 {
-    const struct json *texts = json_get(one, "peerURLs");
+    const struct json *texts = json_get(row, "peerURLs");
     struct buf text = {0};
-    TRY(json_to_u64(json_get(one, "id"), &out->id));
+    TRY(json_to_u64(json_get(row, "id"), &out->id));
     if (texts != NULL && texts->kind == JSON_ARRAY) {
         for (const struct json *url = texts->children.first; url != NULL; url = url->next) {
             buf_append_str(&text, text.len == 0 ? "" : ",");
@@ -94,22 +98,25 @@ static FALLIBLE read_member(struct joining *joining, const struct json *one, str
     return err;
 }
 
-/* Returns the unmatched entry of --initial-cluster that has these URLs, or NULL. URLs are compared as text
- * first, so that one unresolvable name does not keep the other members from matching. */
-static const struct url_map_entry *find_entry(struct joining *joining, const struct url_list *urls,
-                                              bool *is_taken, const char **reason)
+/* Finds the unmatched entry of --initial-cluster that has these URLs, and marks it as matched. Returns NULL, with
+ * the last difference in *reason, if there is none. URLs are compared as text before they are resolved, so that one
+ * unresolvable name does not keep the other members from matching. */
+static const struct url_map_entry *claim_matching_entry(struct joining *joining,
+                                                        const struct url_list *urls,
+                                                        bool *is_matched, const char **reason)
 {
     for (size_t i = 0; i < joining->map.count; i++) {
-        if (!is_taken[i] && same_urls_texts(urls, &joining->map.items[i].urls)) {
-            is_taken[i] = true;
+        if (!is_matched[i] && same_urls_texts(urls, &joining->map.items[i].urls)) {
+            is_matched[i] = true;
             return &joining->map.items[i];
         }
     }
     for (size_t i = 0; i < joining->map.count; i++) {
-        *reason = is_taken[i] ? *reason
-                              : same_urls_differ(&joining->same, urls, &joining->map.items[i].urls);
-        if (!is_taken[i] && *reason == NULL) {
-            is_taken[i] = true;
+        *reason = is_matched[i]
+                      ? *reason
+                      : same_urls_differ(&joining->url_comparer, urls, &joining->map.items[i].urls);
+        if (!is_matched[i] && *reason == NULL) {
+            is_matched[i] = true;
             return &joining->map.items[i];
         }
     }
@@ -119,32 +126,33 @@ static const struct url_map_entry *find_entry(struct joining *joining, const str
 static bool has_too_many_learners(const struct joining *joining, const struct json *members)
 {
     int64_t count = 0;
-    for (const struct json *one = members->children.first; one != NULL; one = one->next) {
+    for (const struct json *row = members->children.first; row != NULL; row = row->next) {
         uint64_t id = 0;
-        bool is_replica = json_to_u64(json_get(one, "id"), &id) == ERR_OK && replica_id_matches(id);
-        count += !is_replica && json_bool_or(json_get(one, "isLearner"), false);
+        bool is_replica = json_to_u64(json_get(row, "id"), &id) == ERR_OK && replica_id_matches(id);
+        count += !is_replica && json_bool_or(json_get(row, "isLearner"), false);
     }
     return count > joining->config->max_learners;
 }
 
 /* --initial-cluster must name exactly the members of the cluster. */
-static FALLIBLE match(struct joining *joining, const struct json *members, struct joined *joined,
-                      struct errbuf *why)
+/* Checks that --initial-cluster names exactly the listed members, and fills in joined->members and this member's ID. */
+static FALLIBLE match_member_list(struct joining *joining, const struct json *members,
+                                  struct joined *joined, struct errbuf *why)
 {
-    bool *is_taken = arena_alloc(&joining->arena, joining->map.count * sizeof(*is_taken));
-    memset(is_taken, 0, joining->map.count * sizeof(*is_taken));
+    bool *is_matched = arena_alloc(&joining->arena, joining->map.count * sizeof(*is_matched));
+    memset(is_matched, 0, joining->map.count * sizeof(*is_matched));
     if (members->children.count != joining->map.count || joining->map.count > RAFT_MEMBERS_MAX) {
         return errf(why, ERR_INVALID, "error validating peerURLs: member count is unequal");
     }
-    for (const struct json *one = members->children.first; one != NULL; one = one->next) {
+    for (const struct json *row = members->children.first; row != NULL; row = row->next) {
         const struct url_map_entry *entry = NULL;
         const char *reason = "the response contains no member list";
         struct member member = {0};
         struct url_list urls;
-        struct errbuf wrong = {""};
-        enum err err = read_member(joining, one, &urls, &member, &wrong);
+        struct errbuf parse_error = {""};
+        enum err err = read_member(joining, row, &urls, &member, &parse_error);
         if (err == ERR_OK) {
-            entry = find_entry(joining, &urls, is_taken, &reason);
+            entry = claim_matching_entry(joining, &urls, is_matched, &reason);
             err = member_set_add(joined->members, &member);
         }
         if (entry != NULL && strcmp(entry->name, joining->config->name) == 0) {
@@ -156,7 +164,8 @@ static FALLIBLE match(struct joining *joining, const struct json *members, struc
             return errf(why, ERR_INVALID,
                         "error validating peerURLs: PeerURLs: no match found for existing member "
                         "%llx, last resolver error (%s)",
-                        (unsigned long long)id, wrong.text[0] == 0 ? reason : wrong.text);
+                        (unsigned long long)id,
+                        parse_error.text[0] == 0 ? reason : parse_error.text);
         }
     }
     if (has_too_many_learners(joining, members)) {
@@ -179,7 +188,7 @@ static void send_get(struct joining *joining, const char *url, const char *targe
         .method = "GET",
         .target = target,
         .response_max = RESPONSE_LEN_MAX,
-        .total_ns = RESPONSE_NS,
+        .total_ns = RESPONSE_TIMEOUT_NS,
         .done = done,
         .ctx = joining,
     };
@@ -188,7 +197,7 @@ static void send_get(struct joining *joining, const char *url, const char *targe
 
 /* Returns true if the cluster version is higher than this member's. A failed request counts as compatible: the
  * Raft log contains the version too, and this member exits when it applies one that is too high. */
-static bool is_too_new(struct joining *joining, const struct http_fetch_response *response)
+static bool is_cluster_too_new(struct joining *joining, const struct http_fetch_response *response)
 {
     struct json *versions = NULL;
     struct version cluster;
@@ -208,7 +217,7 @@ static void on_version(struct http_fetch *, const struct http_fetch_response *re
     struct joined joined = joining->joined;
     joining->fetch = NULL;
     joining->joined.members = NULL;
-    if (is_too_new(joining, response)) {
+    if (is_cluster_too_new(joining, response)) {
         member_set_free(&joined.members);
         joining->done(joining->ctx, NULL, "incompatible with current running cluster");
         return;
@@ -236,16 +245,16 @@ static void on_member_list(struct http_fetch *fetch, const struct http_fetch_res
              response->err == ERR_OK ? "the response contains no member list" : response->why);
     } else {
         joined.members = member_set_new(joined.cluster_id);
-        if (match(joining, members, &joined, &why) == ERR_OK) {
+        if (match_member_list(joining, members, &joined, &why) == ERR_OK) {
             joining->joined = joined;
-            send_get(joining, joining->urls[joining->next - 1], "/version", on_version);
+            send_get(joining, joining->urls[joining->next_url - 1], "/version", on_version);
             return;
         }
         member_set_free(&joined.members);
-        joining->refusal = joining->refusal.text[0] == 0 ? why : joining->refusal;
+        joining->first_error = joining->first_error.text[0] == 0 ? why : joining->first_error;
     }
     LOG_WARN(&joining->log, "failed to get cluster response",
-             log_str("address", joining->urls[joining->next - 1]), log_error(why.text));
+             log_str("address", joining->urls[joining->next_url - 1]), log_error(why.text));
     query_next_member(joining);
 }
 
@@ -255,16 +264,16 @@ static void report_failure(struct timer *timer)
 {
     struct joining *joining = CONTAINER_OF(timer, struct joining, timer);
     joining->done(joining->ctx, NULL,
-                  joining->refusal.text[0] != 0 ? joining->refusal.text : NO_CLUSTER_INFO);
+                  joining->first_error.text[0] != 0 ? joining->first_error.text : NO_CLUSTER_INFO);
 }
 
 static void query_next_member(struct joining *joining)
 {
-    if (joining->next == joining->url_count) {
+    if (joining->next_url == joining->url_count) {
         timer_start(joining->loop, &joining->timer, loop_now(joining->loop));
         return;
     }
-    send_get(joining, joining->urls[joining->next++], "/members", on_member_list);
+    send_get(joining, joining->urls[joining->next_url++], "/members", on_member_list);
 }
 
 static int by_text(const void *a, const void *b)
@@ -273,7 +282,7 @@ static int by_text(const void *a, const void *b)
 }
 
 /* Collects the peer URLs of the other members, sorted. */
-static void find_others(struct joining *joining)
+static void collect_other_urls(struct joining *joining)
 {
     size_t count = 0;
     for (size_t i = 0; i < joining->map.count; i++) {
@@ -311,12 +320,13 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
     joining->ctx = ctx;
     arena_init(&joining->arena);
     timer_init(&joining->timer, report_failure);
-    joining->same = (struct same_urls){.arena = &joining->arena,
-                                       .resolver = env->resolver,
-                                       .log = &joining->log,
-                                       .patience_s = SAME_URLS_PATIENCE_S};
-    if (joining_read_members(config, env->resolver, &joining->map, &joining->refusal) == ERR_OK) {
-        find_others(joining);
+    joining->url_comparer = (struct same_urls){.arena = &joining->arena,
+                                               .resolver = env->resolver,
+                                               .log = &joining->log,
+                                               .patience_s = SAME_URLS_PATIENCE_S};
+    if (joining_read_members(config, env->resolver, &joining->map, &joining->first_error) ==
+        ERR_OK) {
+        collect_other_urls(joining);
     }
     query_next_member(joining);
     return joining;

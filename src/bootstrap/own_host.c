@@ -1,3 +1,11 @@
+/* Finds this host's IP address in one of two ways:
+ *
+ * - At a restart, own_host_recall() reads the file `host` that own_host_save() wrote. Without that file, it resolves
+ *   this member's peer URL in the database.
+ * - Before a bootstrap, own_host_find_listed() looks for the --join endpoint that resolves to a local address.
+ *
+ * config_needs_host() is true while the flags leave some URL to be derived from that address, and config_set_host()
+ * derives them. */
 #include "bootstrap/own_host.h"
 
 #include "base/mem.h"
@@ -14,22 +22,22 @@ FALLIBLE own_host_save(const struct config *config, struct disk *disk, const cha
                        struct errbuf *why)
 {
     const char *dir = config_member_dir(config);
-    if (config->is_check) {
+    if (config->is_check) { /* --check-config writes nothing. */
         return ERR_OK;
     }
     TRY(disk_mkdir_all(disk, dir, 0700, why));
     return side_file_write(disk, dir, SIDE_FILE_HOST, slice_str(host), why);
 }
 
-/* Only an address of this host can be bound. */
+/* Tests whether the address belongs to this host by binding to it. */
 static bool is_local_address(struct env *env, const char *address)
 {
     const struct listen_options options = {0};
-    struct listener *probe = NULL;
-    if (net_listen(env->net, address, "0", &options, NULL, NULL, &probe, NULL) != ERR_OK) {
+    struct listener *listener = NULL;
+    if (net_listen(env->net, address, "0", &options, NULL, NULL, &listener, NULL) != ERR_OK) {
         return false;
     }
-    listener_close(&probe);
+    listener_close(&listener);
     return true;
 }
 
@@ -37,7 +45,7 @@ FALLIBLE own_host_resolve(struct env *env, struct arena *arena, const char *host
                           const char **out, struct errbuf *why)
 {
     struct resolved found = {.items = &hostname, .count = 1};
-    unsigned patience_s = 0;
+    unsigned patience_s = 0; /* no retries of the look-up */
     if (ip_parse(slice_str(hostname), NULL) == 0 && env->resolver != NULL &&
         env->resolver->addresses(arena, hostname, &patience_s, &found, why) != ERR_OK) {
         return ERR_NOT_FOUND;
@@ -60,6 +68,7 @@ static FALLIBLE find_peer_url(struct bolt_tx *tx, const char *name, struct arena
     struct bolt_bucket *bucket = NULL;
     struct bolt_cursor cursor;
     struct bolt_item item;
+    /* Preset the message for a missing bucket, or for the cursor's end. */
     errf(why, ERR_NOT_FOUND, "the database has no member named %s", name);
     TRY(bolt_bucket(bolt_root(tx), SLICE("members"), &bucket));
     bolt_cursor_init(&cursor, bucket);
@@ -116,17 +125,19 @@ static const char *find_new_host(const struct config *config, struct env *env, s
     struct errbuf why;
     const char *host = NULL;
     bool is_default_listen = false;
-    const char *given = config_given_peer_host(config, &is_default_listen);
-    if (given == NULL) {
+    const char *advertised_host = config_given_peer_host(config, &is_default_listen);
+    if (advertised_host == NULL) {
         return NULL;
     }
-    /* A name may resolve to several addresses of this host, the recorded one among them. */
-    bool is_moved = (is_default_listen && ip_parse(slice_str(given), NULL) != 0) ||
-                    !is_local_address(env, recorded);
-    bool is_found = is_moved && own_host_resolve(env, arena, given, &host, &why) == ERR_OK &&
-                    strcmp(host, recorded) != 0 &&
-                    (config_is_loopback(recorded) || !config_is_loopback(host));
-    return is_found ? host : NULL;
+    /* Consider a move if the recorded address is gone, or if the listen URLs are derived and the advertised host is
+     * an IP address. A name is no such sign: it may resolve to several local addresses, the recorded one among them. */
+    bool may_have_moved = (is_default_listen && ip_parse(slice_str(advertised_host), NULL) != 0) ||
+                          !is_local_address(env, recorded);
+    /* The new address must be local and different, and may be a loopback address only if the old one was. */
+    bool is_replacement =
+        may_have_moved && own_host_resolve(env, arena, advertised_host, &host, &why) == ERR_OK &&
+        strcmp(host, recorded) != 0 && (config_is_loopback(recorded) || !config_is_loopback(host));
+    return is_replacement ? host : NULL;
 }
 
 static FALLIBLE use_recorded_host(struct config *config, struct env *env, struct arena *arena,
@@ -158,7 +169,8 @@ FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *
     const char *host = NULL;
     bool joins = config->join.count > 0;
     enum err err = ERR_OK;
-    /* A new cluster may be forced from a copy on another host. */
+    /* Without --join, ignore the record if it is not needed, or with --force-new-cluster, whose data directory may be a
+     * copy from another host. */
     if (!joins && (config->force_new_cluster || !config_needs_host(config))) {
         return ERR_OK;
     }
@@ -183,7 +195,8 @@ FALLIBLE own_host_recall(struct config *config, struct env *env, struct errbuf *
 
 /* ---- the address in --join ------------------------------------------------------------------- */
 
-static bool listens_on(const struct config *config, const struct endpoint *endpoint)
+/* Returns true if the endpoint is an IP address and port that --listen-client-urls names literally. */
+static bool is_listen_ip(const struct config *config, const struct endpoint *endpoint)
 {
     for (size_t i = 0; i < config->listen_client_urls.count; i++) {
         const struct url *url = &config->listen_client_urls.items[i];
@@ -198,8 +211,9 @@ FALLIBLE own_host_find_listed(const struct config *config, struct env *env, stru
                               const char **out, struct errbuf *why)
 {
     const char *found = NULL;
-    const char *other = NULL;
-    bool has_remote = false;
+    const char *second_found = NULL;
+    bool lists_other_hosts = false;
+    /* Preset the message for the case that nothing is found. A resolver error replaces it. */
     errf(why, ERR_NOT_FOUND, "--join does not list this host's own address with its client port");
     for (size_t i = 0; i < config->join.count; i++) {
         struct endpoint endpoint;
@@ -209,27 +223,27 @@ FALLIBLE own_host_find_listed(const struct config *config, struct env *env, stru
             !has_port(&config->listen_client_urls, endpoint.port)) {
             continue; /* The client reports an invalid endpoint. */
         }
-        if (listens_on(config, &endpoint)) {
+        if (is_listen_ip(config, &endpoint)) {
             *out = endpoint.host;
             return ERR_OK;
         }
         enum err err = own_host_resolve(env, arena, endpoint.host, &address, &reason);
-        has_remote = has_remote || err != ERR_OK;
+        lists_other_hosts = lists_other_hosts || err != ERR_OK;
         if (err == ERR_NOT_FOUND) {
             *why = reason;
         } else if (err == ERR_OK && found == NULL) {
             found = address;
         } else if (err == ERR_OK && strcmp(found, address) != 0) {
-            other = address;
+            second_found = address;
         }
     }
-    if (other != NULL) {
+    if (second_found != NULL) {
         return errf(why, ERR_NOT_FOUND,
                     "%s and %s in --join are both addresses of this host: choose one with "
                     "--listen-client-urls",
-                    found, other);
+                    found, second_found);
     }
-    if (found != NULL && has_remote && config_is_loopback(found)) {
+    if (found != NULL && lists_other_hosts && config_is_loopback(found)) {
         return errf(why, ERR_NOT_FOUND,
                     "this host's name in --join resolves to the loopback address %s: correct "
                     "/etc/hosts, or give the listen and advertise URLs",

@@ -4,8 +4,9 @@
 
 #include <inttypes.h>
 
-/* A pipe has no size, and is not opened. The host that restores reports an unreadable source. */
-static uint64_t read_hash_end(struct disk *disk, const char *path)
+/* Returns the last 8 bytes of a snapshot file, which ends with its SHA-256, or 0 if they cannot be read. A pipe has
+ * no size, and is not opened. Reporting an unreadable source is left to the host that restores. */
+static uint64_t read_snapshot_hash(struct disk *disk, const char *path)
 {
     struct file_info info;
     struct file *file = NULL;
@@ -18,8 +19,9 @@ static uint64_t read_hash_end(struct disk *disk, const char *path)
     return is_read ? get_be64(end) : 0;
 }
 
-/* The names of a backup's snapshots and change files state their timelines and revisions. */
-static void add_name(const char *name, void *ctx)
+/* Adds the hash of a backup file's name to the sum at `ctx`. The names identify the contents, because they state the
+ * timelines and revisions of the snapshots (.db) and change files (.gz). */
+static void hash_backup_file_name(const char *name, void *ctx)
 {
     const char *end = strrchr(name, '.');
     if (end != NULL && (strcmp(end, ".db") == 0 || strcmp(end, ".gz") == 0)) {
@@ -34,8 +36,10 @@ void restore_match_describe(const struct config *config, struct disk *disk, stru
         return;
     }
     out->restore_from = arena_printf(arena, "%s", config->restore_from);
-    if (disk_list(disk, config->restore_from, add_name, &out->restore_hash, NULL) != ERR_OK) {
-        out->restore_hash = read_hash_end(disk, config->restore_from);
+    /* The source is a backup directory if it can be listed, and otherwise a snapshot file. */
+    if (disk_list(disk, config->restore_from, hash_backup_file_name, &out->restore_hash, NULL) !=
+        ERR_OK) {
+        out->restore_hash = read_snapshot_hash(disk, config->restore_from);
     }
     out->restore_point = arena_printf(
         arena, "--restore-to-revision=%" PRIu64 " --restore-to-time='%s' --restore-timeline='%s'",

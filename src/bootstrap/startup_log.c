@@ -8,8 +8,7 @@
 #define SIGNAL_TERMINATE 15
 #define RECOMMENDED_REQUEST_BYTES CONFIG_REQUEST_WARN
 
-/* ---- helpers
- * ---------------------------------------------------------------------------------------- */
+/* ---- helpers --------------------------------------------------------------------------------- */
 
 /* A scratch arena for the texts of one line. */
 struct scratch {
@@ -28,12 +27,13 @@ static void scratch_fini(struct scratch *scratch)
     arena_fini(&scratch->arena);
 }
 
-static struct log_field urls(struct scratch *scratch, const char *key, const struct url_list *list)
+static struct log_field urls_field(struct scratch *scratch, const char *key,
+                                   const struct url_list *list)
 {
     return log_strs(key, url_list_texts(&scratch->arena, list), list->count);
 }
 
-static const char *duration(struct scratch *scratch, int64_t ns)
+static const char *duration_text(struct scratch *scratch, int64_t ns)
 {
     struct buf text = {0};
     go_format_duration(ns, &text);
@@ -42,9 +42,9 @@ static const char *duration(struct scratch *scratch, int64_t ns)
     return copy;
 }
 
-static const char *ticks(struct scratch *scratch, const struct config *config, uint64_t count)
+static const char *ticks_text(struct scratch *scratch, const struct config *config, uint64_t count)
 {
-    return duration(scratch, (int64_t)(count * config->heartbeat_ms) * GO_NS_PER_MS);
+    return duration_text(scratch, (int64_t)(count * config->heartbeat_ms) * GO_NS_PER_MS);
 }
 
 static const char *bytes_text(struct scratch *scratch, uint64_t bytes)
@@ -56,7 +56,7 @@ static const char *bytes_text(struct scratch *scratch, uint64_t bytes)
     return copy;
 }
 
-static const char *join(struct scratch *scratch, const struct config_strings *list)
+static const char *comma_list(struct scratch *scratch, const struct config_strings *list)
 {
     struct buf text = {0};
     for (size_t i = 0; i < list->count; i++) {
@@ -91,8 +91,8 @@ void startup_log_bytes(uint64_t bytes, struct buf *out)
 
 /* Warns if TLS flags are set for a URL without TLS: its traffic is cleartext, which the operator may not intend.
  * Compatibility: upstream's messages and fields. */
-static void warn_of_plain(const struct log *log, const struct config_tls *tls,
-                          const struct url_list *list, bool is_client)
+static void warn_if_tls_ignored(const struct log *log, const struct config_tls *tls,
+                                const struct url_list *list, bool is_client)
 {
     bool has_certificate = tls->cert_file[0] != 0 || tls->key_file[0] != 0 || tls->auto_tls;
     const char *field = is_client ? "client-url" : "peer-url";
@@ -130,8 +130,8 @@ void startup_log_peer_listeners(const struct config *config)
                  log_bool("reuse-port", config->socket_reuse_port));
     }
     LOG_INFO(&s.log, "configuring peer listeners",
-             urls(&s, "listen-peer-urls", &config->listen_peer_urls));
-    warn_of_plain(&s.log, &config->peer_tls, &config->listen_peer_urls, false);
+             urls_field(&s, "listen-peer-urls", &config->listen_peer_urls));
+    warn_if_tls_ignored(&s.log, &config->peer_tls, &config->listen_peer_urls, false);
     scratch_fini(&s);
 }
 
@@ -140,9 +140,9 @@ void startup_log_client_listeners(const struct config *config)
     struct scratch s;
     scratch_init(&s, config);
     LOG_INFO(&s.log, "configuring client listeners",
-             urls(&s, "listen-client-urls", &config->listen_client_urls));
-    warn_of_plain(&s.log, &config->client_tls, &config->listen_client_urls, true);
-    warn_of_plain(&s.log, &config->client_tls, &config->listen_client_http_urls, true);
+             urls_field(&s, "listen-client-urls", &config->listen_client_urls));
+    warn_if_tls_ignored(&s.log, &config->client_tls, &config->listen_client_urls, true);
+    warn_if_tls_ignored(&s.log, &config->client_tls, &config->listen_client_http_urls, true);
     if (config->enable_pprof) {
         LOG_INFO(&s.log, "pprof is enabled", log_str("path", "/debug/pprof"));
     }
@@ -167,17 +167,17 @@ void startup_log_server(const struct config *config, bool is_initialized, unsign
         log_str("wal-dir-dedicated", config->wal_dir),
         log_str("member-dir", config_member_dir(config)),
         log_bool("force-new-cluster", config->force_new_cluster),
-        log_str("heartbeat-interval", ticks(&s, config, 1)),
-        log_str("election-timeout", ticks(&s, config, election_ticks)),
+        log_str("heartbeat-interval", ticks_text(&s, config, 1)),
+        log_str("election-timeout", ticks_text(&s, config, election_ticks)),
         log_bool("initial-election-tick-advance", config->initial_election_tick_advance),
         log_u64("snapshot-count", config->snapshot_count), log_u64("max-wals", config->max_wals),
         log_u64("max-snapshots", config->max_snapshots),
         log_u64("snapshot-catchup-entries", config->snapshot_catchup_entries),
-        urls(&s, "initial-advertise-peer-urls", &config->initial_advertise_peer_urls),
-        urls(&s, "listen-peer-urls", &config->listen_peer_urls),
-        urls(&s, "advertise-client-urls", &config->advertise_client_urls),
-        urls(&s, "listen-client-urls", &config->listen_client_urls),
-        urls(&s, "listen-metrics-urls", &config->listen_metrics_urls),
+        urls_field(&s, "initial-advertise-peer-urls", &config->initial_advertise_peer_urls),
+        urls_field(&s, "listen-peer-urls", &config->listen_peer_urls),
+        urls_field(&s, "advertise-client-urls", &config->advertise_client_urls),
+        urls_field(&s, "listen-client-urls", &config->listen_client_urls),
+        urls_field(&s, "listen-metrics-urls", &config->listen_metrics_urls),
         log_str("experimental-local-address", ""),
         log_strs("cors", config->cors.items, config->cors.count),
         log_strs("host-whitelist", config->host_whitelist.items, config->host_whitelist.count),
@@ -198,7 +198,7 @@ void startup_log_server(const struct config *config, bool is_initialized, unsign
         log_str("discovery-url", config->discovery),
         log_str("discovery-proxy", config->discovery_proxy),
         log_str("discovery-token", config->discovery_token),
-        log_str("discovery-endpoints", join(&s, &config->discovery_endpoints)),
+        log_str("discovery-endpoints", comma_list(&s, &config->discovery_endpoints)),
         log_duration("discovery-dial-timeout", config->discovery_dial_timeout_ns),
         log_duration("discovery-request-timeout", config->discovery_request_timeout_ns),
         log_duration("discovery-keepalive-time", config->discovery_keepalive_time_ns),
@@ -272,27 +272,27 @@ void startup_log_recovered_member(const struct config *config,
 
 static void log_quota(struct scratch *s, const struct config *config)
 {
-    int64_t given = config->quota_backend_bytes;
+    int64_t quota = config->quota_backend_bytes;
     struct log_field name = log_str("quota-name", "v3-applier");
-    if (given < 0) {
-        LOG_INFO(&s->log, "disabled backend quota", name, log_i64("quota-size-bytes", given));
+    if (quota < 0) {
+        LOG_INFO(&s->log, "disabled backend quota", name, log_i64("quota-size-bytes", quota));
         return;
     }
-    if (given == 0) {
+    if (quota == 0) {
         LOG_INFO(&s->log, "enabled backend quota with default value", name,
                  log_i64("quota-size-bytes", CONFIG_QUOTA_DEFAULT),
                  log_str("quota-size", bytes_text(s, (uint64_t)CONFIG_QUOTA_DEFAULT)));
         return;
     }
-    if (given > CONFIG_QUOTA_WARN) {
+    if (quota > CONFIG_QUOTA_WARN) {
         LOG_WARN(&s->log, "quota exceeds the maximum value", name,
-                 log_i64("quota-size-bytes", given),
-                 log_str("quota-size", bytes_text(s, (uint64_t)given)),
+                 log_i64("quota-size-bytes", quota),
+                 log_str("quota-size", bytes_text(s, (uint64_t)quota)),
                  log_i64("quota-maximum-size-bytes", CONFIG_QUOTA_WARN),
                  log_str("quota-maximum-size", bytes_text(s, (uint64_t)CONFIG_QUOTA_WARN)));
     }
-    LOG_INFO(&s->log, "enabled backend quota", name, log_i64("quota-size-bytes", given),
-             log_str("quota-size", bytes_text(s, (uint64_t)given)));
+    LOG_INFO(&s->log, "enabled backend quota", name, log_i64("quota-size-bytes", quota),
+             log_str("quota-size", bytes_text(s, (uint64_t)quota)));
 }
 
 void startup_log_limits(const struct config *config)
@@ -333,11 +333,11 @@ void startup_log_serving(const struct config *config, const struct startup_log_m
     scratch_init(&s, config);
     LOG_INFO(&s.log, "now serving peer/client/metrics",
              log_hex("local-member-id", member->member_id),
-             urls(&s, "initial-advertise-peer-urls", &config->initial_advertise_peer_urls),
-             urls(&s, "listen-peer-urls", &config->listen_peer_urls),
-             urls(&s, "advertise-client-urls", &config->advertise_client_urls),
-             urls(&s, "listen-client-urls", &config->listen_client_urls),
-             urls(&s, "listen-metrics-urls", &config->listen_metrics_urls));
+             urls_field(&s, "initial-advertise-peer-urls", &config->initial_advertise_peer_urls),
+             urls_field(&s, "listen-peer-urls", &config->listen_peer_urls),
+             urls_field(&s, "advertise-client-urls", &config->advertise_client_urls),
+             urls_field(&s, "listen-client-urls", &config->listen_client_urls),
+             urls_field(&s, "listen-metrics-urls", &config->listen_metrics_urls));
     scratch_fini(&s);
 }
 
@@ -348,7 +348,7 @@ void startup_log_serving_peer(const struct config *config, const char *address)
 }
 
 /* "{Name:m1 ClientURLs:[http://a:1 http://b:1]}", as Go's %+v shows the struct. */
-static const char *attributes(struct scratch *s, const struct config *config)
+static const char *attributes_text(struct scratch *s, const struct config *config)
 {
     struct buf text = {0};
     buf_printf(&text, "{Name:%s ClientURLs:[", config->name);
@@ -368,7 +368,7 @@ void startup_log_published(const struct config *config, const struct startup_log
     scratch_init(&s, config);
     LOG_INFO(&s.log, "published local member to cluster through raft",
              log_hex("local-member-id", member->member_id),
-             log_str("local-member-attributes", attributes(&s, config)),
+             log_str("local-member-attributes", attributes_text(&s, config)),
              log_hex("cluster-id", member->cluster_id),
              log_duration("publish-timeout", config_request_timeout_ns(config)));
     scratch_fini(&s);
@@ -398,8 +398,7 @@ void startup_log_new_cluster_version(const struct config *config,
     LOG_INFO(&log, "cluster version is updated", log_str("cluster-version", to));
 }
 
-/* ---- ready
- * ----------------------------------------------------------------------------------------- */
+/* ---- ready ----------------------------------------------------------------------------------- */
 
 void startup_log_ready(const struct config *config, enum startup_log_traffic traffic,
                        const struct url *address)
@@ -411,7 +410,7 @@ void startup_log_ready(const struct config *config, enum startup_log_traffic tra
     ASSERT((unsigned)traffic < ARRAY_LEN(names));
     LOG_INFO(&log, "ready to serve client requests");
     bool is_secure = strcmp(address->scheme, "https") == 0 || strcmp(address->scheme, "unixs") == 0;
-    /* A "unix:" URL has the socket's name in one of the three; others have a host alone. */
+    /* A "unix:" URL has the socket's name in `opaque`, `host` or `path`. Other URLs have only a host. */
     char *name = mem_printf("%s%s%s", address->opaque, address->host, address->path);
     LOG_INFO(&log,
              is_secure ? "serving client traffic securely"
@@ -427,8 +426,7 @@ void startup_log_notified(const struct config *config)
     LOG_INFO(&log, "successfully notified init daemon");
 }
 
-/* ---- stopping
- * ----------------------------------------------------------------------------------------- */
+/* ---- stopping -------------------------------------------------------------------------------- */
 
 void startup_log_signal(const struct config *config, int signum)
 {
@@ -443,24 +441,24 @@ void startup_log_signal(const struct config *config, int signum)
 }
 
 /* The "closing" and "closed" messages have the same fields. */
-static void log_end(const struct config *config, const char *message)
+static void log_shutdown(const struct config *config, const char *message)
 {
     struct scratch s;
     scratch_init(&s, config);
     LOG_INFO(&s.log, message, log_str("name", config->name), log_str("data-dir", config->data_dir),
-             urls(&s, "advertise-peer-urls", &config->initial_advertise_peer_urls),
-             urls(&s, "advertise-client-urls", &config->advertise_client_urls));
+             urls_field(&s, "advertise-peer-urls", &config->initial_advertise_peer_urls),
+             urls_field(&s, "advertise-client-urls", &config->advertise_client_urls));
     scratch_fini(&s);
 }
 
 void startup_log_closing(const struct config *config)
 {
-    log_end(config, "closing etcd server");
+    log_shutdown(config, "closing etcd server");
 }
 
 void startup_log_closed(const struct config *config)
 {
-    log_end(config, "closed etcd server");
+    log_shutdown(config, "closed etcd server");
 }
 
 void startup_log_alone(const struct config *config, const struct startup_log_member *member,

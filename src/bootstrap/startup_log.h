@@ -65,8 +65,7 @@ void startup_log_new_cluster_version(const struct config *config,
                                      const struct startup_log_member *member, const char *from,
                                      const char *to);
 
-/* ---- ready
- * ----------------------------------------------------------------------------------------- */
+/* ---- ready ----------------------------------------------------------------------------------- */
 
 enum startup_log_traffic {
     STARTUP_LOG_GRPC_HTTP,
@@ -80,8 +79,7 @@ void startup_log_ready(const struct config *config, enum startup_log_traffic tra
 /* "notifying init daemon" and "successfully notified init daemon". */
 void startup_log_notified(const struct config *config);
 
-/* ---- stopping
- * ----------------------------------------------------------------------------------------- */
+/* ---- stopping -------------------------------------------------------------------------------- */
 
 /* "received signal; shutting down". SIGTERM is "terminated", SIGINT "interrupt". */
 void startup_log_signal(const struct config *config, int signum);

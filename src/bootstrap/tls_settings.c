@@ -1,4 +1,6 @@
-/* Source: etcd's server/embed (configurePeerListeners, configureClientListeners, ClientSelfCert)
+/* tls_for_*() make the contexts of listeners, and tls_to_*() those of outgoing connections.
+ *
+ * Source: etcd's server/embed (configurePeerListeners, configureClientListeners, ClientSelfCert)
  * and client/pkg/transport (TLSInfo). */
 #include "bootstrap/tls_settings.h"
 
@@ -8,12 +10,12 @@
 #define X509_TIME_MAX_S INT64_C(253402300799) /* the end of the year 9999 */
 #define YEAR_S (INT64_C(365) * 24 * 3600)
 
-static bool has(const char *text)
+static bool is_set(const char *text)
 {
     return text[0] != 0;
 }
 
-static const struct url *secure_url(const struct url_list *urls)
+static const struct url *first_secure_url(const struct url_list *urls)
 {
     for (size_t i = 0; i < urls->count; i++) {
         if (strcmp(urls->items[i].scheme, "https") == 0 ||
@@ -30,8 +32,8 @@ static struct tls_names names_of(const struct config_strings *strings)
 }
 
 /* Returns the options that are common to listeners and outgoing connections. */
-static struct tls_options options_of(const struct config *config, const struct config_tls *tls,
-                                     const struct log *log)
+static struct tls_options common_options(const struct config *config, const struct config_tls *tls,
+                                         const struct log *log)
 {
     return (struct tls_options){
         .cert_file = tls->cert_file,
@@ -51,7 +53,8 @@ static struct tls_options options_of(const struct config *config, const struct c
     };
 }
 
-/* Makes the certificate for --auto-tls: `lists` are the addresses that it is for. */
+/* Generates the certificate for --auto-tls in fixtures/`name`, for the hosts in `lists`, and points `options` to it.
+ * With --check-config (is_check) it only validates the flags. */
 static FALLIBLE make_certificate(struct env *env, const struct config *config, const char *name,
                                  const struct url_list *const lists[2], struct arena *arena,
                                  struct tls_options *options, struct errbuf *why)
@@ -83,48 +86,52 @@ static FALLIBLE make_certificate(struct env *env, const struct config *config, c
 
 static bool has_certificate(const struct config_tls *tls)
 {
-    return has(tls->cert_file) ? has(tls->key_file) : tls->auto_tls;
+    return is_set(tls->cert_file) ? is_set(tls->key_file) : tls->auto_tls;
 }
 
-static FALLIBLE new_server(struct env *env, struct loop *loop, struct tls_options *options,
-                           const struct config_tls *tls, const char *flag_prefix, struct tls **out,
-                           struct errbuf *why)
+static FALLIBLE new_listener_context(struct env *env, struct loop *loop,
+                                     struct tls_options *options, const struct config_tls *tls,
+                                     const char *flag_prefix, struct tls **out, struct errbuf *why)
 {
-    if (tls->client_cert_auth && !has(tls->trusted_ca_file)) {
+    if (tls->client_cert_auth && !is_set(tls->trusted_ca_file)) {
         return errf(why, ERR_INVALID,
                     "--%sclient-cert-auth requires --%strusted-ca-file, because it would otherwise "
                     "accept a certificate of any public CA. If you mean that, name the system's CA "
                     "bundle",
                     flag_prefix, flag_prefix);
     }
-    /* A check generates no certificate. A client context needs none, and loads the other files. */
-    options->is_server = has(options->cert_file);
-    options->wants_cert = tls->client_cert_auth || has(tls->trusted_ca_file);
+    /* With --check-config, --auto-tls has generated no certificate. Make a client context then, which needs none and
+     * still validates the other files. */
+    options->is_server = is_set(options->cert_file);
+    options->wants_cert = tls->client_cert_auth || is_set(tls->trusted_ca_file);
     return tls_new(env, loop, options, out, why);
 }
 
-static FALLIBLE new_client_port(struct env *env, struct loop *loop, const struct config *config,
-                                const struct log *log, bool is_cert_optional, struct tls **out,
-                                struct errbuf *why)
+/* Makes the context that the client, HTTP and metrics listeners share, or sets *out to NULL if none of them uses
+ * TLS. */
+static FALLIBLE new_client_listener_context(struct env *env, struct loop *loop,
+                                            const struct config *config, const struct log *log,
+                                            bool is_cert_optional, struct tls **out,
+                                            struct errbuf *why)
 {
     const struct config_tls *tls = &config->client_tls;
     const struct url_list *const lists[] = {&config->listen_client_urls,
                                             &config->listen_client_http_urls};
-    struct tls_options options = options_of(config, tls, log);
+    struct tls_options options = common_options(config, tls, log);
     struct arena arena;
-    const struct url *secure = secure_url(lists[0]);
-    secure = secure == NULL ? secure_url(lists[1]) : secure;
+    const struct url *secure = first_secure_url(lists[0]);
+    secure = secure == NULL ? first_secure_url(lists[1]) : secure;
     bool is_metrics_only = secure == NULL;
-    secure = is_metrics_only ? secure_url(&config->listen_metrics_urls) : secure;
+    secure = is_metrics_only ? first_secure_url(&config->listen_metrics_urls) : secure;
     *out = NULL;
     if (secure == NULL) {
         return ERR_OK;
     }
-    options.rejected = "rejected connection on client endpoint";
+    options.rejected = "rejected connection on client endpoint"; /* the log message */
     options.is_cert_optional = is_cert_optional;
     arena_init(&arena);
     enum err err = ERR_OK;
-    if (tls->auto_tls && !has(tls->cert_file)) {
+    if (tls->auto_tls && !is_set(tls->cert_file)) {
         err = make_certificate(env, config, "client", lists, &arena, &options, why);
     }
     if (err == ERR_OK && !has_certificate(tls) && is_metrics_only) {
@@ -138,7 +145,7 @@ static FALLIBLE new_client_port(struct env *env, struct loop *loop, const struct
                    "HTTPS scheme",
                    secure->text);
     }
-    err = err == ERR_OK ? new_server(env, loop, &options, tls, "", out, why) : err;
+    err = err == ERR_OK ? new_listener_context(env, loop, &options, tls, "", out, why) : err;
     arena_fini(&arena);
     return err;
 }
@@ -146,14 +153,14 @@ static FALLIBLE new_client_port(struct env *env, struct loop *loop, const struct
 FALLIBLE tls_for_clients(struct env *env, struct loop *loop, const struct config *config,
                          const struct log *log, struct tls **out, struct errbuf *why)
 {
-    return new_client_port(env, loop, config, log, false, out, why);
+    return new_client_listener_context(env, loop, config, log, false, out, why);
 }
 
 FALLIBLE tls_for_api(struct env *env, struct loop *loop, const struct config *config,
                      const struct log *log, struct tls **out, struct errbuf *why)
 {
-    return new_client_port(env, loop, config, log, config->client_tls.client_cert_optional, out,
-                           why);
+    return new_client_listener_context(env, loop, config, log,
+                                       config->client_tls.client_cert_optional, out, why);
 }
 
 static FALLIBLE peer_options(struct env *env, const struct config *config, const struct log *log,
@@ -162,8 +169,8 @@ static FALLIBLE peer_options(struct env *env, const struct config *config, const
     const struct config_tls *tls = &config->peer_tls;
     const struct url_list none = {0};
     const struct url_list *const lists[] = {&config->listen_peer_urls, &none};
-    *out = options_of(config, tls, log);
-    return tls->auto_tls && !has(tls->cert_file)
+    *out = common_options(config, tls, log);
+    return tls->auto_tls && !is_set(tls->cert_file)
                ? make_certificate(env, config, "peer", lists, arena, out, why)
                : ERR_OK;
 }
@@ -172,7 +179,7 @@ FALLIBLE tls_for_peers(struct env *env, struct loop *loop, const struct config *
                        const struct log *log, struct tls **out, struct errbuf *why)
 {
     const struct config_tls *tls = &config->peer_tls;
-    const struct url *secure = secure_url(&config->listen_peer_urls);
+    const struct url *secure = first_secure_url(&config->listen_peer_urls);
     struct tls_options options;
     struct arena arena;
     *out = NULL;
@@ -188,8 +195,9 @@ FALLIBLE tls_for_peers(struct env *env, struct loop *loop, const struct config *
     }
     if (err == ERR_OK) {
         options.rejected = "rejected connection on peer endpoint";
+        /* Require the peer's certificate to name the address that it connects from. */
         options.checks_origin = !tls->skip_client_san_verify;
-        err = new_server(env, loop, &options, tls, "peer-", out, why);
+        err = new_listener_context(env, loop, &options, tls, "peer-", out, why);
     }
     arena_fini(&arena);
     return err;
@@ -202,24 +210,25 @@ FALLIBLE tls_to_peers(struct env *env, struct loop *loop, const struct config *c
     struct tls_options options;
     struct arena arena;
     *out = NULL;
-    if (!tls->auto_tls && !has(tls->cert_file) && !has(tls->trusted_ca_file) &&
+    if (!tls->auto_tls && !is_set(tls->cert_file) && !is_set(tls->trusted_ca_file) &&
         !tls->insecure_skip_verify) {
         return ERR_OK;
     }
     arena_init(&arena);
     enum err err = peer_options(env, config, log, &arena, &options, why);
     if (err == ERR_OK) {
-        if (has(tls->client_cert_file)) {
+        if (is_set(tls->client_cert_file)) {
             options.cert_file = tls->client_cert_file;
             options.key_file = tls->client_key_file;
         }
-        /* Raft messages also travel over the connections that this member dials, so those must
-         * reject a revoked peer too. Without a TLS listener the flag is ignored, as upstream does. */
-        if (secure_url(&config->listen_peer_urls) == NULL) {
+        /* Ignore --peer-crl-file without a TLS listener, as upstream does. Otherwise it applies to outgoing
+         * connections too, because Raft messages from a revoked peer could arrive on them. */
+        if (first_secure_url(&config->listen_peer_urls) == NULL) {
             options.crl_file = NULL;
         }
-        options.trusts_any = tls->insecure_skip_verify || (tls->auto_tls && !has(tls->cert_file));
-        options.is_nameless = tls->empty_cn;
+        options.trusts_any =
+            tls->insecure_skip_verify || (tls->auto_tls && !is_set(tls->cert_file));
+        options.is_nameless = tls->empty_cn; /* Our certificate must have no common name. */
         err = tls_new(env, loop, &options, out, why);
     }
     arena_fini(&arena);
@@ -230,9 +239,11 @@ FALLIBLE tls_to_clients(struct env *env, struct loop *loop, const struct config 
                         const struct log *log, struct tls **out, struct errbuf *why)
 {
     const struct config_tls *tls = &config->client_tls;
-    bool is_given = has(tls->cert_file) || has(tls->key_file) || has(tls->trusted_ca_file);
-    struct tls_options options = options_of(config, is_given ? tls : &config->peer_tls, log);
-    if (has(tls->client_cert_file) && is_given) {
+    bool has_client_files =
+        is_set(tls->cert_file) || is_set(tls->key_file) || is_set(tls->trusted_ca_file);
+    struct tls_options options =
+        common_options(config, has_client_files ? tls : &config->peer_tls, log);
+    if (is_set(tls->client_cert_file) && has_client_files) {
         options.cert_file = tls->client_cert_file;
         options.key_file = tls->client_key_file;
     }
