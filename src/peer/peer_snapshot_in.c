@@ -42,7 +42,6 @@ struct incoming_snapshot {
     struct raft_entry annotation;
     bool has_message;
     bool is_body_complete;
-    bool is_finished;
     uint64_t received_bytes; /* file bytes received, including those not yet written */
     struct buf waiting;      /* received, but not yet written */
     unsigned file_number;    /* of its temporary name */
@@ -150,7 +149,7 @@ static void fail_transfer(struct incoming_snapshot *transfer, unsigned status, c
         return;
     }
     LOG_WARN(&transfer->peers->log, "failed to receive database snapshot",
-             log_hex("remote-peer-id", transfer->from), log_u64("bytes", transfer->written_bytes),
+             log_hex("remote-peer-id", transfer->from), log_u64("bytes", transfer->received_bytes),
              log_error(text));
     record_metrics(transfer, false);
     transfer->has_failed = true;
