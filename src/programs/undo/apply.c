@@ -1,57 +1,62 @@
-/* Applies a plan in passes over its batches:
+/* Writes a plan to the target cluster.
  *
- * 1. CHECK sends each batch as deletions with guards that cannot hold. The server checks permissions
- *    regardless, so that failure precedes the first write. A Put would be judged by quotas too.
- * 2. PROBE likewise sends the largest Put, which finds a low request limit or a full database.
- * 3. WRITE sends the batches with their real guards, and stops at the first conflict. In a namespace,
- *    controllers are expected to interfere, so a conflicting object is decided again instead. Other
+ * The plan is read in batches of up to BATCH_KEYS_MAX changes, and each batch is sent as one or more transactions.
+ * Every change has a guard: a comparison of the key's mod_revision. There are up to four passes over the plan:
+ *
+ * 1. CHECK sends each batch as deletions with guards that cannot hold. The server checks permissions regardless, so
+ *    a missing permission is found before the first write. Puts would be subject to quotas too.
+ * 2. PROBE sends the largest Put with such a guard, to detect a low request limit or a full database.
+ * 3. WRITE sends the batches with their real guards, and stops at the first conflict. In a Kubernetes namespace,
+ *    controllers are expected to interfere, so the action for a conflicting object is chosen again instead. Other
  *    plans free space before they use it, so that a quota that admits the result admits every batch.
  * 4. VERIFY, for a namespace, reads the objects after the controllers have had time to react.
  *
- * No API reports --max-txn-ops or --max-request-bytes, so a rejected transaction is halved. A
- * guard makes a transaction larger than the Put that stored the value, so even one change may be too
- * large. It is left out, because without a guard it could overwrite a concurrent write. */
+ * No API reports --max-txn-ops or --max-request-bytes, so a transaction that exceeds either is halved. A guard makes
+ * a transaction larger than the Put that stored the value, so even one change may be too large. Such a change is
+ * skipped, because without a guard it could overwrite a concurrent write. */
 #include "programs/undo/undo_priv.h"
 
 #include "programs/undo/object_graph.h"
 
 #include <inttypes.h>
 
-/* No key has this mod_revision, which is the empty store's. Its encoding is not longer than that of a real guard. */
-#define NO_REVISION 1
-#define CONFLICTS_MAX 20 /* in one batch of a namespace; then the undo stops */
+/* A guard that cannot hold: revision 1 is the empty store. Its encoding is no longer than that of a real guard. */
+#define IMPOSSIBLE_REVISION 1
+/* A batch may be retried this often, plus once per change, before the undo fails. */
+#define CONFLICTS_MAX 20
 
-/* The namespace controller completes the pass over all resources that it has begun. */
-#define STOP_DELETION_NS (5 * NS_PER_SEC)
-/* The garbage collector remembers deleted owners by UID. If it sees a Pod before its ReplicaSet, it
- * examines the ReplicaSet, takes the Deployment for deleted, and deletes both. It does not examine
- * an object that it has seen being created, so each generation gets a head start. */
-#define GENERATION_NS NS_PER_SEC
-#define VERIFY_NS (2 * NS_PER_SEC)
+/* The pause after a terminating Namespace is removed, in which the namespace controller finishes deleting. */
+#define STOP_DELETION_PAUSE_NS (5 * NS_PER_SEC)
+/* The pause between writing owners and their dependents. Kubernetes' garbage collector remembers deleted owners by
+ * UID. If it sees a Pod before its ReplicaSet, it examines the ReplicaSet, takes the Deployment for deleted, and
+ * deletes both. It does not examine an object that it has seen being created. */
+#define OWNER_PAUSE_NS NS_PER_SEC
+#define VERIFY_PAUSE_NS (2 * NS_PER_SEC)
 
 enum pass { PASS_CHECK, PASS_PROBE, PASS_WRITE, PASS_VERIFY };
 
 struct applier {
     enum pass pass;
     struct spool_reader reader;
-    bool
-        defers_growth; /* The reader skips the changes that use space, and then starts over for them. */
-    bool is_rereading;
+    /* If set, the plan is read twice: first for the changes that do not increase usage, then for those that do. */
+    bool defers_growth;
+    bool is_rereading;       /* The second of those readings is in progress. */
     struct undo_change next; /* was read but did not fit into the batch; points into the reader */
     bool has_next;
     struct arena arena; /* of the batch */
     struct undo_change batch[BATCH_KEYS_MAX];
-    bool is_planned[BATCH_KEYS_MAX]; /* The change counts as pending. */
-    size_t count;
-    size_t first;         /* Earlier changes of the batch are complete. */
-    size_t part;          /* the number of changes in the next transaction */
-    size_t part_max;      /* what --max-txn-ops allows */
-    size_t refused_bytes; /* of the smallest change that was too large; SIZE_MAX: none was */
-    unsigned conflicts;
-    int written_stage; /* of the last write, or -1 */
-    mono_ns pause_end;
+    /* The change is counted in outcome.pending: it was not UNDO_KEEP in the plan. */
+    bool is_pending[BATCH_KEYS_MAX];
+    size_t count;           /* of changes in the batch */
+    size_t first;           /* The changes before this index are complete. */
+    size_t txn_len;         /* the number of changes in the current transaction */
+    size_t txn_len_max;     /* what --max-txn-ops allows */
+    size_t too_large_bytes; /* of the smallest change that was too large; SIZE_MAX: none was */
+    unsigned conflicts;     /* failed guard checks of this batch */
+    int written_stage;      /* the stage of the last write; -1 if no pause is owed for it */
+    mono_ns pause_end;      /* No transaction is sent before this time. */
     struct client_rpc *rpc;
-    uint64_t deleted_again; /* objects without an owner that VERIFY did not find */
+    uint64_t deleted_again; /* objects that VERIFY found missing or terminating */
 };
 
 static bool is_namespace(const struct undo *undo)
@@ -104,19 +109,21 @@ static Etcdserverpb__RequestOp *new_write(struct arena *arena, const struct undo
     return op;
 }
 
-/* The failure branch reads every key, which identifies a conflict. VERIFY always takes it. */
+/* Builds the transaction for the next txn_len changes of the batch. Its failure branch reads every key, which
+ * identifies a conflict. Outside the WRITE pass the guards always fail. */
 static Etcdserverpb__TxnRequest *new_txn(const struct undo *undo, struct arena *arena)
 {
     const struct applier *applier = undo->applier;
     enum pass pass = applier->pass;
     Etcdserverpb__TxnRequest *txn = pb_new(arena, &etcdserverpb__txn_request__descriptor);
-    txn->compare = arena_alloc(arena, applier->part * sizeof(Etcdserverpb__Compare *));
-    txn->success = arena_alloc(arena, applier->part * sizeof(Etcdserverpb__RequestOp *));
-    txn->failure = arena_alloc(arena, applier->part * sizeof(Etcdserverpb__RequestOp *));
-    for (size_t i = applier->first; i < applier->first + applier->part; i++) {
+    txn->compare = arena_alloc(arena, applier->txn_len * sizeof(Etcdserverpb__Compare *));
+    txn->success = arena_alloc(arena, applier->txn_len * sizeof(Etcdserverpb__RequestOp *));
+    txn->failure = arena_alloc(arena, applier->txn_len * sizeof(Etcdserverpb__RequestOp *));
+    for (size_t i = applier->first; i < applier->first + applier->txn_len; i++) {
         const struct undo_change *change = &applier->batch[i];
-        txn->compare[txn->n_compare++] = new_guard(
-            arena, change->key, pass == PASS_WRITE ? change->current_revision : NO_REVISION);
+        txn->compare[txn->n_compare++] =
+            new_guard(arena, change->key,
+                      pass == PASS_WRITE ? change->current_revision : IMPOSSIBLE_REVISION);
         txn->failure[txn->n_failure++] =
             new_read(arena, change->key, pass == PASS_CHECK || !is_namespace(undo));
         if (pass != PASS_VERIFY && change->action != UNDO_KEEP) {
@@ -128,19 +135,20 @@ static Etcdserverpb__TxnRequest *new_txn(const struct undo *undo, struct arena *
 
 /* ---- responses -------------------------------------------------------------------------------- */
 
-static void complete_part(struct undo *undo)
+/* Moves past the changes of the current transaction, and in the WRITE pass counts them as applied. */
+static void advance_past_txn(struct undo *undo)
 {
     struct applier *applier = undo->applier;
-    for (size_t i = applier->first; i < applier->first + applier->part; i++) {
+    for (size_t i = applier->first; i < applier->first + applier->txn_len; i++) {
         const struct undo_change *change = &applier->batch[i];
         if (applier->pass == PASS_WRITE) {
             undo__count(&undo->outcome.applied, change->action);
-            undo->outcome.pending -= applier->is_planned[i];
+            undo->outcome.pending -= applier->is_pending[i];
             applier->written_stage =
                 change->action == UNDO_KEEP ? applier->written_stage : change->stage;
         }
     }
-    applier->first += applier->part;
+    applier->first += applier->txn_len;
 }
 
 /* Adapts a change to a key that is not as planned. Returns false after failing the undo. */
@@ -173,10 +181,11 @@ static bool resolve_conflict(struct undo *undo, struct undo_change *change,
                       undo__show(change->key).text);
 }
 
+/* Reports a restored object that is missing or terminating again. Changes that were too large were never written. */
 static void verify_object(struct undo *undo, const struct undo_change *change,
                           const struct kv_row *current)
 {
-    if (change->action == UNDO_DELETE || bytes_of(change) >= undo->applier->refused_bytes ||
+    if (change->action == UNDO_DELETE || bytes_of(change) >= undo->applier->too_large_bytes ||
         (current != NULL && !kube_object_is_terminating(current->value))) {
         return;
     }
@@ -186,10 +195,12 @@ static void verify_object(struct undo *undo, const struct undo_change *change,
                  undo__show(change->key).text);
 }
 
-static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *reply)
+/* Handles the reads of a transaction's failure branch. VERIFY checks the objects and moves on. WRITE resolves the
+ * conflicts, and the same changes are then sent again. */
+static void handle_failure_branch(struct undo *undo, const Etcdserverpb__TxnResponse *reply)
 {
     struct applier *applier = undo->applier;
-    for (size_t i = 0; i < applier->part; i++) {
+    for (size_t i = 0; i < applier->txn_len; i++) {
         struct undo_change *change = &applier->batch[applier->first + i];
         if (i >= reply->n_responses || reply->responses[i]->response_case !=
                                            ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE) {
@@ -212,7 +223,7 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
         }
     }
     if (applier->pass == PASS_VERIFY) {
-        complete_part(undo);
+        advance_past_txn(undo);
     } else if (++applier->conflicts > CONFLICTS_MAX + applier->count) {
         undo__fail(undo,
                    "cannot restore %s: the write repeatedly conflicts with writes of other clients",
@@ -220,15 +231,17 @@ static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *rep
     }
 }
 
+/* Skips a change that alone exceeds the request limit. PROBE reports it only if that prevents the restore; otherwise
+ * WRITE does. */
 static void skip_too_large(struct undo *undo, const char *error)
 {
     struct applier *applier = undo->applier;
     const struct undo_change *change = &applier->batch[applier->first];
-    bool is_final = applier->pass == PASS_WRITE ||
-                    (applier->pass == PASS_PROBE && !undo->request.accepts_partial);
-    if (is_final && applier->is_planned[applier->first]) {
+    bool should_report = applier->pass == PASS_WRITE ||
+                         (applier->pass == PASS_PROBE && !undo->request.accepts_partial);
+    if (should_report && applier->is_pending[applier->first]) {
         size_t bytes = bytes_of(change);
-        applier->refused_bytes = MIN(bytes, applier->refused_bytes);
+        applier->too_large_bytes = MIN(bytes, applier->too_large_bytes);
         undo->outcome.too_large++;
         undo__remark(undo, TOPIC_TOO_LARGE,
                      "cannot write %s (%zu bytes, from revision %" PRId64 "): %s.",
@@ -237,15 +250,16 @@ static void skip_too_large(struct undo *undo, const char *error)
     applier->first++;
 }
 
+/* Handles a failed request: halves the transaction, skips an oversized change, or fails the undo. */
 static void handle_error(struct undo *undo, const struct client_result *result)
 {
     struct applier *applier = undo->applier;
     bool is_too_many = strstr(result->error, "too many operations in txn request") != NULL;
     bool is_too_large = strstr(result->error, "request is too large") != NULL ||
                         strstr(result->error, "larger than max") != NULL;
-    if ((is_too_many || is_too_large) && applier->part > 1) {
-        applier->part /= 2;
-        applier->part_max = is_too_many ? applier->part : applier->part_max;
+    if ((is_too_many || is_too_large) && applier->txn_len > 1) {
+        applier->txn_len /= 2;
+        applier->txn_len_max = is_too_many ? applier->txn_len : applier->txn_len_max;
         return;
     }
     if (is_too_large) {
@@ -254,18 +268,19 @@ static void handle_error(struct undo *undo, const struct client_result *result)
     }
     bool is_over_quota = strstr(result->error, "etcdserver: quota exceeded: ") != NULL;
     if (is_over_quota && applier->pass == PASS_PROBE) {
-        complete_part(undo); /* The deletions have not freed their space yet. */
+        advance_past_txn(undo); /* The deletions have not freed their space yet. */
         return;
     }
     undo->outcome.is_over_quota = is_over_quota;
-    /* RESOURCE_EXHAUSTED alone is no rejection: upstream applies the write that fills its database. */
+    /* The outcome of the write is unknown, unless the error proves that it was rejected. RESOURCE_EXHAUSTED alone is
+     * no proof: upstream applies the write that fills its database. */
     bool is_rejected = is_over_quota || strstr(result->error, CLIENT_LIMIT_ERROR) != NULL ||
                        result->status == GRPC_INVALID_ARGUMENT ||
                        result->status == GRPC_PERMISSION_DENIED ||
                        result->status == GRPC_UNAUTHENTICATED;
-    for (size_t i = 0; i < applier->part && applier->pass == PASS_WRITE && !is_rejected; i++) {
-        undo->outcome.unknown += applier->is_planned[applier->first + i];
-        undo->outcome.pending -= applier->is_planned[applier->first + i];
+    for (size_t i = 0; i < applier->txn_len && applier->pass == PASS_WRITE && !is_rejected; i++) {
+        undo->outcome.unknown += applier->is_pending[applier->first + i];
+        undo->outcome.pending -= applier->is_pending[applier->first + i];
     }
     undo__fail(undo, "%s%s", applier->pass == PASS_VERIFY ? "cannot verify the result: " : "",
                result->error);
@@ -279,9 +294,9 @@ static void applier_on_reply(void *ctx, const struct client_result *result, void
     if (response == NULL) {
         handle_error(undo, result);
     } else if (response->succeeded || undo->applier->pass < PASS_WRITE) {
-        complete_part(undo);
+        advance_past_txn(undo);
     } else {
-        handle_reads(undo, response);
+        handle_failure_branch(undo, response);
     }
     undo__resume(undo);
 }
@@ -345,7 +360,7 @@ static bool load_batch(struct undo *undo)
         }
         change.key.data = arena_dup(&applier->arena, change.key.data, change.key.len);
         change.value.data = arena_dup(&applier->arena, change.value.data, change.value.len);
-        applier->is_planned[applier->count] = change.action != UNDO_KEEP;
+        applier->is_pending[applier->count] = change.action != UNDO_KEEP;
         applier->batch[applier->count++] = change;
         applier->has_next = false;
     }
@@ -360,6 +375,7 @@ static void start_pass(struct undo *undo, enum pass pass)
     rewind_plan(undo);
 }
 
+/* Starts the next pass, or ends the undo with its result. */
 static bool end_pass(struct undo *undo)
 {
     struct applier *applier = undo->applier;
@@ -369,7 +385,7 @@ static bool end_pass(struct undo *undo)
     }
     if (applier->pass == PASS_WRITE && is_namespace(undo) && undo->plan.count > 0) {
         start_pass(undo, PASS_VERIFY);
-        pause_for(undo, VERIFY_NS);
+        pause_for(undo, VERIFY_PAUSE_NS);
         return true;
     }
     if (applier->deleted_again > 0) {
@@ -385,6 +401,8 @@ static bool end_pass(struct undo *undo)
     return undo__finish(undo);
 }
 
+/* Sets a pause if the new batch begins another stage (object_graph.h), so that Kubernetes' controllers see the
+ * previous stage first. The direct dependents of unowned objects need no pause. */
 static void pause_between_stages(struct undo *undo)
 {
     struct applier *applier = undo->applier;
@@ -394,13 +412,14 @@ static void pause_between_stages(struct undo *undo)
         return;
     }
     if (applier->written_stage == STAGE_STOP_DELETION) {
-        pause_for(undo, STOP_DELETION_NS);
+        pause_for(undo, STOP_DELETION_PAUSE_NS);
     } else if (stage > STAGE_UNOWNED + 1) {
-        pause_for(undo, GENERATION_NS);
+        pause_for(undo, OWNER_PAUSE_NS);
     }
     applier->written_stage = -1;
 }
 
+/* Sends the next transaction, after loading a batch or waiting out a pause if necessary. */
 static bool apply_step(struct undo *undo)
 {
     struct applier *applier = undo->applier;
@@ -415,7 +434,7 @@ static bool apply_step(struct undo *undo)
         if (applier->count == 0) {
             return end_pass(undo);
         }
-        applier->part = applier->part_max;
+        applier->txn_len = applier->txn_len_max;
         pause_between_stages(undo);
     }
     if (undo->is_interrupted) {
@@ -427,8 +446,8 @@ static bool apply_step(struct undo *undo)
         return false;
     }
     struct arena arena;
-    size_t left = applier->count - applier->first;
-    applier->part = MIN(applier->part, left);
+    size_t remaining = applier->count - applier->first;
+    applier->txn_len = MIN(applier->txn_len, remaining);
     arena_init(&arena);
     const Etcdserverpb__TxnRequest *txn = new_txn(undo, &arena);
     mono_ns deadline = undo_store_deadline(target);
@@ -446,13 +465,13 @@ bool undo__apply(struct undo *undo)
     struct applier *applier = NEW(struct applier);
     undo->applier = applier;
     arena_init(&applier->arena);
-    applier->part_max = BATCH_KEYS_MAX;
+    applier->txn_len_max = BATCH_KEYS_MAX;
     applier->written_stage = -1;
-    applier->refused_bytes = SIZE_MAX;
+    applier->too_large_bytes = SIZE_MAX;
     if (undo_is_refused(undo)) {
         return undo__fail(undo, "the result would be incomplete; nothing was changed");
     }
-    /* A single change is its own check. */
+    /* A plan of one change skips CHECK and PROBE, because it cannot fail halfway. */
     start_pass(undo, undo->plan.count > 1 ? PASS_CHECK : PASS_WRITE);
     undo->step = apply_step;
     return true;

@@ -1,33 +1,37 @@
-/* A watch from the first revision fails with the revision of the last compaction. The feed reads the
- * keys at that revision, and then watches from the next one up to `newest`.
+/* Reads the history with a watch, and decides when that watch has delivered all of it.
  *
- * The protocol does not mark the end of the history, so the feed infers it in one of four ways:
+ * 1. A read of one key finds `newest`, the last revision to deliver. A Status request finds the server's version.
+ * 2. The main watch starts at the first wanted revision. If that is compacted, the feed reads the keys at the
+ *    revision of the compaction, and watches from the next one.
+ * 3. The feed ends at an event of `newest` or later. That revision may have changed other keys, and the protocol
+ *    does not mark the end of the history, so otherwise the end is inferred according to the mode:
  *
- * 1. An event of `newest` or a later revision arrives.
- * 2. The server responds to a progress request, which it does only after the events.
- * 3. Upstream's gRPC proxy drops progress requests. When a second, idle watch gets no response to
- *    them either, the feed continues with a watch of all keys, in which `newest` has an event.
- * 4. The watch stays silent for longer than a server needs to read its database. This is the last
- *    resort: for a user who may not read all keys, for a proxy with --namespace, and for servers
- *    before 3.4.31 and 3.5.13, which respond to progress requests too early or never (etcd's pull
- *    requests 15237 and 17557). Upstream reads the whole history for each response and sends up to
- *    1000 revisions in it, so a shorter response was the last one. Without such a response, silence
- *    proves nothing: an old server gets the watch of way 3, and otherwise the feed ends as unconfirmed.
+ *     mode          the server                                   the end of the history
+ *     UNKNOWN       is recent, or a proxy in front of one        a progress response, which follows the events
+ *     DIRECT        has responded to the probe                   the same
+ *     PROXY_WIDE    drops progress requests (upstream's proxy)   a watch of all keys, in which `newest` has an event
+ *     PROXY_NARROW  the same, and the watch of all keys failed   silence
+ *     OLD_SERVER    sends progress responses too early or never  silence; without a short response, go to PROXY_WIDE
  *
- * After a watch's first response, upstream's proxy may merge it with another client's watch that is
- * ahead of it, and so skip events. The feed therefore confirms a jump past `newest`, and silence
- * behind a proxy, with a new watch. That watch can itself join another client's and get nothing, so
- * silence after a full response is never taken for the end.
+ * The probe is a second, idle watch that sends progress requests. It starts when the main watch is silent in
+ * UNKNOWN, and leads to DIRECT or PROXY_WIDE. Old servers are those before 3.4.31 and 3.5.13 (etcd's pull requests
+ * 15237 and 17557). A watch of all keys fails for a user who may not read them all, and behind a proxy with
+ * --namespace. Its silence counts as failure, because upstream's proxy sends all watches with the credentials of its
+ * first watching client, and drops the server's rejections.
  *
- * Upstream's gRPC proxy also sends all watches with the credentials of its first watching client, and
- * drops the server's rejections. Silence of the watch of all keys therefore proves nothing, and leads
- * to way 4.
+ * Silence is the last resort, and must last longer than the server needs to read its database. Upstream sends up to
+ * 1000 revisions per response. A "full" response has that many, and a "short" one was therefore the last. Without a
+ * short response, silence proves nothing, and the feed ends as unconfirmed.
  *
- * A read limit of etcd.c withholds events and progress responses too, for any length of time. So before the feed
- * leaves way 2, times out, or trusts the silence of a server that seems old, it makes a request that only etcd.c serves,
- * and that waits for the same limit. Its success does not end the suspicion, because a watch also waits for its turn
- * among other watches. Our proxy forwards it round-robin. If only some serve it, the feed leaves way 2, because
- * an upstream member may drop the proxy's progress requests, but it does not take silence for the end. */
+ * After a watch's first response, upstream's proxy may merge it with another client's watch that is ahead, and so
+ * skip events. A jump past `newest`, and silence behind a proxy, are therefore confirmed with a new watch. That
+ * watch can be merged too, so behind a proxy silence after a full response is never taken for the end.
+ *
+ * A read rate limit of etcd.c also causes silence, of any length. So before the feed leaves UNKNOWN for PROXY_WIDE,
+ * times out, or trusts silence, it sends limit checks: requests that only etcd.c serves, and that the same limit
+ * throttles. Even a successful check leaves a limit possible, because watches also queue behind each other. A proxy
+ * may spread the checks over members. If only some serve them, the feed goes on to PROXY_WIDE, because an upstream
+ * member may drop the progress requests, but it does not take silence for the end. */
 #include "programs/undo/change_feed.h"
 
 #include "base/version.h"
@@ -36,7 +40,7 @@
 #include "etcdc.pb-c.h"
 
 #define TICK_NS (100 * NS_PER_MS)
-#define QUIET_NS NS_PER_SEC
+#define QUIET_NS NS_PER_SEC /* the shortest silence that can end a watch */
 /* The probe starts after this much silence, and has as long again for its response. On a slower
  * network the feed takes the server for a proxy, which only costs traffic. */
 #define PROBE_NS (400 * NS_PER_MS)
@@ -50,12 +54,12 @@
 /* The number of limit checks that almost surely reach every member behind a busy proxy. */
 #define LIMIT_CHECKS 32
 
-enum route {
-    ROUTE_UNKNOWN,
-    ROUTE_DIRECT,       /* progress requests work */
-    ROUTE_OLD_SERVER,   /* progress responses prove nothing */
-    ROUTE_PROXY_WIDE,   /* no progress responses; the watch covers all keys */
-    ROUTE_PROXY_NARROW, /* no progress responses, and a watch of all keys has failed */
+enum mode {
+    MODE_UNKNOWN,
+    MODE_DIRECT,       /* progress requests work */
+    MODE_OLD_SERVER,   /* progress responses prove nothing */
+    MODE_PROXY_WIDE,   /* no progress responses; the watch covers all keys */
+    MODE_PROXY_NARROW, /* no progress responses, and a watch of all keys has failed */
 };
 
 struct stream {
@@ -70,19 +74,19 @@ struct change_feed {
     struct arena arena;
     struct cursor cursor;
     struct client_rpc *status;
-    struct client_rpc *limit_check;
-    unsigned unimplemented_checks;
-    bool may_be_limited; /* a member has served or throttled a limit check */
+    struct client_rpc *limit_check; /* in flight, or NULL */
+    unsigned unimplemented_checks;  /* limit checks that reached a server other than etcd.c */
+    bool may_be_limited;            /* a member has served or throttled a limit check */
     struct timer timer;
     struct stream main;
     struct stream probe;
-    enum route route;
-    uint64_t read_ns; /* the time that the server may need to read its history */
+    enum mode mode;
+    uint64_t history_read_ns; /* the time that the server may need to read its history */
     uint64_t cluster_id;
-    int64_t newest;
-    int64_t known; /* a revision that has a change, or 0 */
-    int64_t compacted;
-    int64_t seen;            /* All earlier revisions are complete. */
+    int64_t newest;          /* the last revision to deliver */
+    int64_t known_change;    /* a revision with a change that the watch must reach, or 0 */
+    int64_t compacted;       /* the revision of the compaction that ended the first watch, or 0 */
+    int64_t seen;            /* the revision of the last event; earlier ones are complete */
     size_t seen_count;       /* the events of `seen` that were handled */
     size_t repeat_count;     /* those of them that a resumed watch will send again */
     size_t responses;        /* complete responses with events in this watch */
@@ -90,12 +94,12 @@ struct change_feed {
     bool is_in_response;     /* More fragments of the response follow. */
     bool expects_more;       /* The last response of any watch was full. */
     bool has_short_response; /* the last response had events, and was not full */
-    unsigned silent_watches; /* since that response */
-    bool is_unconfirmed;
-    bool has_delivered;
+    unsigned silent_watches; /* since the last response with events */
+    bool is_unconfirmed;     /* The feed ended on silence that proves nothing. */
+    bool has_delivered;      /* on_change() has been called. */
     /* The timer acts on these, because a watcher cannot be freed in its own callback. */
     bool wants_restart;
-    bool wants_oldest;
+    bool wants_compacted_keys; /* The keys at `compacted` must be read before the next watch. */
     bool is_over;
     const char *error;
 };
@@ -125,9 +129,9 @@ static void restart_soon(struct change_feed *feed)
     schedule(feed, 0);
 }
 
-static void narrow(struct change_feed *feed)
+static void fall_back_to_narrow_watch(struct change_feed *feed)
 {
-    feed->route = ROUTE_PROXY_NARROW;
+    feed->mode = MODE_PROXY_NARROW;
     restart_soon(feed);
 }
 
@@ -141,6 +145,7 @@ static void deliver(struct change_feed *feed, const Mvccpb__Event *event)
 
 /* ---- the watch -------------------------------------------------------------------------------- */
 
+/* Delivers an event unless it is a repetition or, in a watch of all keys, is for another key. */
 static void handle_event(struct change_feed *feed, const Mvccpb__Event *event)
 {
     const struct change_feed_options *options = &feed->options;
@@ -174,7 +179,8 @@ static void handle_events(struct change_feed *feed, const Etcdserverpb__WatchRes
     feed->main.active_at = now_of(feed);
     if (!feed->is_in_response) {
         feed->revisions = 0;
-        if (feed->responses > 0 && feed->route != ROUTE_DIRECT &&
+        /* A later response that begins beyond `newest` may come from a merged watch, so confirm it with a new one. */
+        if (feed->responses > 0 && feed->mode != MODE_DIRECT &&
             response->events[0]->kv->mod_revision > feed->newest) {
             restart_soon(feed);
             return;
@@ -195,17 +201,19 @@ static void handle_events(struct change_feed *feed, const Etcdserverpb__WatchRes
     }
 }
 
-static void handle_end(struct change_feed *feed, const struct client_watch_update *update)
+/* Handles the cancellation of the main watch. After a compaction the feed can start over only if it has delivered
+ * nothing yet. */
+static void handle_watch_end(struct change_feed *feed, const struct client_watch_update *update)
 {
     int64_t compacted = update->response->compact_revision;
     if (compacted > 0 && (feed->has_delivered || compacted > feed->newest)) {
         end_feed(feed, "the history was compacted while it was read: run the command again");
     } else if (compacted > 0) {
         feed->compacted = compacted;
-        feed->wants_oldest = true;
+        feed->wants_compacted_keys = true;
         schedule(feed, 0);
-    } else if (feed->route == ROUTE_PROXY_WIDE && !feed->is_in_response) {
-        narrow(feed);
+    } else if (feed->mode == MODE_PROXY_WIDE && !feed->is_in_response) {
+        fall_back_to_narrow_watch(feed);
     } else if (strstr(update->error, "received message larger than max") != NULL) {
         /* Upstream's proxy does not fragment responses. */
         end_feed(feed, arena_printf(
@@ -226,14 +234,14 @@ static void feed_on_update(struct client_watch *, const struct client_watch_upda
         return;
     }
     if (update->is_end) {
-        handle_end(feed, update);
+        handle_watch_end(feed, update);
     } else if (response->n_events > 0) {
         handle_events(feed, response);
     } else if (response->created) {
         feed->main.is_created = true;
         feed->main.active_at = now_of(feed);
         feed->repeat_count = feed->seen_count;
-    } else if (response->header != NULL && feed->route != ROUTE_OLD_SERVER) {
+    } else if (response->header != NULL && feed->mode != MODE_OLD_SERVER) {
         feed->main.active_at = now_of(feed); /* A lagging member responds with an older revision. */
         if (response->header->revision >= feed->newest) {
             end_feed(feed, NULL);
@@ -246,12 +254,12 @@ static void feed_on_probe(struct client_watch *, const struct client_watch_updat
 {
     struct change_feed *feed = ctx;
     if (update->is_end || (update->response->created && !feed->probe.is_created)) {
-        /* A probe that was rejected gets no response either, and leads to the safe choice. */
+        /* A rejected probe counts as created: its silence then leads to MODE_PROXY_WIDE, which is safe. */
         feed->probe.is_created = true;
         feed->probe.active_at = now_of(feed);
     } else if (!update->response->created && update->response->n_events == 0 &&
-               feed->route == ROUTE_UNKNOWN) {
-        feed->route = ROUTE_DIRECT;
+               feed->mode == MODE_UNKNOWN) {
+        feed->mode = MODE_DIRECT;
     }
 }
 
@@ -273,7 +281,7 @@ static void stream_open(struct change_feed *feed, struct stream *stream,
 
 static void start_watch(struct change_feed *feed)
 {
-    bool is_wide = feed->route == ROUTE_PROXY_WIDE;
+    bool is_wide = feed->mode == MODE_PROXY_WIDE;
     struct client_watch_options options = {.key = is_wide ? SLICE_EMPTY : feed->options.key,
                                            .start_revision = feed->seen + 1,
                                            .prev_kv = feed->options.with_prev,
@@ -297,7 +305,7 @@ static void start_watch(struct change_feed *feed)
     schedule(feed, 0);
 }
 
-/* The probe's range is written differently from the main watch's, so no proxy merges the two. */
+/* Opens the probe. Its range is written differently from the main watch's, so that no proxy merges the two. */
 static void start_probe(struct change_feed *feed)
 {
     struct slice key = feed->options.key.len == 0 ? SLICE("\0") : feed->options.key;
@@ -313,13 +321,14 @@ static void start_probe(struct change_feed *feed)
 /* Returns the length of the silence that ends a watch without progress responses. */
 static uint64_t silence_limit_ns(const struct change_feed *feed)
 {
-    if (feed->route == ROUTE_OLD_SERVER && feed->responses > 0) {
-        return feed->revisions >= REVISIONS_FULL ? FULL_WAIT_FACTOR * feed->read_ns : QUIET_NS;
+    if (feed->mode == MODE_OLD_SERVER && feed->responses > 0) {
+        return feed->revisions >= REVISIONS_FULL ? FULL_WAIT_FACTOR * feed->history_read_ns
+                                                 : QUIET_NS;
     }
-    return feed->responses > 0 ? QUIET_NS : feed->read_ns;
+    return feed->responses > 0 ? QUIET_NS : feed->history_read_ns;
 }
 
-static bool suspect_limit(struct change_feed *feed);
+static bool check_for_read_limit(struct change_feed *feed);
 
 static void feed_on_limit_check(void *ctx, const struct client_result *result, void *reply)
 {
@@ -327,38 +336,38 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
     feed->limit_check = NULL;
     if (reply != NULL || client_error_is_throttle(result->message)) {
         feed->may_be_limited = true;
-        feed->route = feed->route == ROUTE_OLD_SERVER ? ROUTE_UNKNOWN : feed->route;
+        feed->mode = feed->mode == MODE_OLD_SERVER ? MODE_UNKNOWN : feed->mode;
         feed->main.active_at = now_of(feed);
         feed->probe.active_at = feed->main.active_at;
     } else if (result->status == GRPC_UNIMPLEMENTED) {
         feed->unimplemented_checks++;
-        (void)suspect_limit(feed);
+        (void)check_for_read_limit(feed);
     } else if (!feed->is_over) {
         end_feed(feed, result->error);
     }
 }
 
-/* Returns true while a read limit may explain the silence, and starts a limit check. The suspicion ends when enough
- * checks have reached a server without limits. */
-static bool suspect_limit(struct change_feed *feed)
+/* Returns true if a read rate limit may explain the silence, and then starts a limit check unless one is in flight.
+ * Returns false once LIMIT_CHECKS checks were unimplemented, or one if another check has reached etcd.c. */
+static bool check_for_read_limit(struct change_feed *feed)
 {
     const struct undo_store *store = feed->options.store;
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
-    bool is_suspected = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS);
+    bool is_possible = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS);
     request.limit = 1;
-    if (is_suspected && feed->limit_check == NULL) {
+    if (is_possible && feed->limit_check == NULL) {
         feed->limit_check = client_rpc_start(store->client, METHOD_POINTS, &request,
                                              undo_store_deadline(store), feed_on_limit_check, feed);
-        /* A repetition could reach another member, and hide the limit. */
+        /* Fail on throttling instead of retrying: a retry could reach another member, and hide the limit. */
         client_rpc_report_throttle(feed->limit_check);
     }
-    return is_suspected;
+    return is_possible;
 }
 
 static void end_by_silence(struct change_feed *feed)
 {
-    if (feed->route == ROUTE_OLD_SERVER && !feed->has_short_response) {
-        feed->route = ROUTE_PROXY_WIDE;
+    if (feed->mode == MODE_OLD_SERVER && !feed->has_short_response) {
+        feed->mode = MODE_PROXY_WIDE;
         restart_soon(feed);
         return;
     }
@@ -366,36 +375,39 @@ static void end_by_silence(struct change_feed *feed)
     end_feed(feed, NULL);
 }
 
-static void judge_silence(struct change_feed *feed, mono_ns now)
+/* Acts on the time since the main watch was last active, as the table at the top describes. */
+static void handle_silence(struct change_feed *feed, mono_ns now)
 {
     uint64_t silence = now - feed->main.active_at;
-    if (feed->route == ROUTE_UNKNOWN) {
+    if (feed->mode == MODE_UNKNOWN) {
         if (feed->probe.watcher == NULL && silence > PROBE_NS) {
             start_probe(feed);
         } else if (feed->probe.is_created && now > feed->probe.active_at + PROBE_NS &&
-                   !suspect_limit(feed)) {
-            feed->route = ROUTE_PROXY_WIDE;
+                   !check_for_read_limit(feed)) {
+            feed->mode = MODE_PROXY_WIDE;
             restart_soon(feed);
         }
-    } else if (feed->route != ROUTE_DIRECT && silence > silence_limit_ns(feed)) {
-        if (feed->route != ROUTE_OLD_SERVER && feed->responses > 0) {
+    } else if (feed->mode != MODE_DIRECT && silence > silence_limit_ns(feed)) {
+        if (feed->mode != MODE_OLD_SERVER && feed->responses > 0) {
+            /* The proxy may have merged the watch: confirm with a new one. */
             restart_soon(feed);
-        } else if (feed->route == ROUTE_PROXY_WIDE) {
-            narrow(feed);
-        } else if (feed->route != ROUTE_OLD_SERVER &&
-                   (feed->expects_more || feed->may_be_limited)) {
+        } else if (feed->mode == MODE_PROXY_WIDE) {
+            fall_back_to_narrow_watch(feed);
+        } else if (feed->mode != MODE_OLD_SERVER && (feed->expects_more || feed->may_be_limited)) {
+            /* Events may be outstanding, so silence cannot be the end. */
             if (++feed->silent_watches < SILENT_WATCHES_MAX) {
                 restart_soon(feed);
             } else {
                 end_feed(feed, "the gRPC proxy may have sent only a part of the history: connect "
                                "to a member instead");
             }
-        } else if (feed->seen >= feed->known && !suspect_limit(feed)) {
+        } else if (feed->seen >= feed->known_change && !check_for_read_limit(feed)) {
             end_by_silence(feed);
         }
     }
 }
 
+/* Runs every TICK_NS during a watch: checks for silence and the timeout, and sends progress requests. */
 static void tick(struct change_feed *feed)
 {
     mono_ns now = now_of(feed);
@@ -403,23 +415,23 @@ static void tick(struct change_feed *feed)
     schedule(feed, TICK_NS);
     if (client_watch_is_active(feed->main.watch) && feed->main.is_created &&
         !feed->is_in_response) {
-        judge_silence(feed, now);
-    } else if (feed->route == ROUTE_PROXY_WIDE && !feed->main.is_created &&
-               now - feed->main.active_at > feed->read_ns) {
-        narrow(feed);
+        handle_silence(feed, now);
+    } else if (feed->mode == MODE_PROXY_WIDE && !feed->main.is_created &&
+               now - feed->main.active_at > feed->history_read_ns) {
+        fall_back_to_narrow_watch(feed);
     }
     if (!feed->is_over && timeout_ns > 0 &&
-        now > feed->main.active_at + timeout_ns + FULL_WAIT_FACTOR * feed->read_ns &&
-        !suspect_limit(feed)) {
+        now > feed->main.active_at + timeout_ns + FULL_WAIT_FACTOR * feed->history_read_ns &&
+        !check_for_read_limit(feed)) {
         end_feed(feed, "context deadline exceeded");
     }
-    if (feed->route != ROUTE_UNKNOWN) {
+    if (feed->mode != MODE_UNKNOWN) {
         stream_close(&feed->probe);
     } else if (feed->probe.is_created) {
         client_watcher_progress(feed->probe.watcher);
     }
     /* Upstream's proxy logs an error for each progress request. */
-    if (feed->route == ROUTE_UNKNOWN || feed->route == ROUTE_DIRECT) {
+    if (feed->mode == MODE_UNKNOWN || feed->mode == MODE_DIRECT) {
         client_watcher_progress(feed->main.watcher);
     }
 }
@@ -432,7 +444,7 @@ static void feed_on_timer(struct timer *timer)
         stream_close(&feed->main);
         stream_close(&feed->probe);
         options->on_end(options->ctx, feed->error);
-    } else if (feed->wants_oldest) {
+    } else if (feed->wants_compacted_keys) {
         stream_close(&feed->main);
         cursor_open(&feed->cursor, options->store,
                     &(struct cursor_range){.key = options->key,
@@ -460,17 +472,17 @@ static bool has_ordered_progress(const char *text)
            (version.minor == 4 && patch >= 31);
 }
 
-/* One member's version stands for all; they differ only during an upgrade. A server that does not
- * report its version is treated as an old one, until it serves a limit check. */
+/* Chooses the mode by the server's version, and starts the watch. One member's version stands for all; they differ
+ * only during an upgrade. A server that reports none is treated as old, until it serves a limit check. */
 static void feed_on_status(void *ctx, const struct client_result *, void *reply)
 {
     struct change_feed *feed = ctx;
     const Etcdserverpb__StatusResponse *status = reply;
     feed->status = NULL;
-    feed->route =
-        status != NULL && has_ordered_progress(status->version) ? ROUTE_UNKNOWN : ROUTE_OLD_SERVER;
+    feed->mode =
+        status != NULL && has_ordered_progress(status->version) ? MODE_UNKNOWN : MODE_OLD_SERVER;
     if (status != NULL && status->dbsize > 0) {
-        feed->read_ns += (uint64_t)status->dbsize / READ_BYTES_PER_SEC * NS_PER_SEC;
+        feed->history_read_ns += (uint64_t)status->dbsize / READ_BYTES_PER_SEC * NS_PER_SEC;
     }
     start_watch(feed);
 }
@@ -482,12 +494,13 @@ static void handle_first_read(struct change_feed *feed, const struct kv_row *row
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     feed->cluster_id = feed->cursor.cluster_id;
     feed->newest = feed->cursor.pager.revision;
-    feed->known = row == NULL ? 0 : row->mod_revision;
+    feed->known_change = row == NULL ? 0 : row->mod_revision;
     feed->status = client_rpc_start(store->client, METHOD_STATUS, &request,
                                     undo_store_deadline(store), feed_on_status, feed);
 }
 
-static void deliver_oldest(struct change_feed *feed, const struct kv_row *row)
+/* Delivers a key that existed at the compaction as a PUT event. */
+static void deliver_compacted_key(struct change_feed *feed, const struct kv_row *row)
 {
     Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT;
     Mvccpb__Event event = MVCCPB__EVENT__INIT;
@@ -503,13 +516,14 @@ static void deliver_oldest(struct change_feed *feed, const struct kv_row *row)
     }
 }
 
+/* Handles rows of the cursor, which serves first for the initial read, and later for the keys at the compaction. */
 static void feed_on_rows(void *ctx)
 {
     struct change_feed *feed = ctx;
     const struct kv_row *row = NULL;
     enum cursor_state state = cursor_peek(&feed->cursor, &row);
-    while (feed->wants_oldest && state == CURSOR_ROW) {
-        deliver_oldest(feed, row);
+    while (feed->wants_compacted_keys && state == CURSOR_ROW) {
+        deliver_compacted_key(feed, row);
         if (feed->is_over) {
             return;
         }
@@ -518,8 +532,8 @@ static void feed_on_rows(void *ctx)
     }
     if (state == CURSOR_FAILED) {
         end_feed(feed, feed->cursor.error.text);
-    } else if (state != CURSOR_WAIT && feed->wants_oldest) {
-        feed->wants_oldest = false;
+    } else if (state != CURSOR_WAIT && feed->wants_compacted_keys) {
+        feed->wants_compacted_keys = false;
         feed->seen = feed->compacted;
         start_watch(feed);
     } else if (state != CURSOR_WAIT) {
@@ -531,7 +545,7 @@ struct change_feed *change_feed_new(const struct change_feed_options *options)
 {
     struct change_feed *feed = NEW(struct change_feed);
     feed->options = *options;
-    feed->read_ns = QUIET_NS;
+    feed->history_read_ns = QUIET_NS;
     feed->seen = options->since > 0 ? options->since - 1 : 0;
     arena_init(&feed->arena);
     timer_init(&feed->timer, feed_on_timer);

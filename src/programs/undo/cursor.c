@@ -43,12 +43,13 @@ void cursor_open(struct cursor *cursor, const struct undo_store *store,
     *cursor = fresh;
 }
 
-static void keep_page(struct cursor *cursor, const Etcdserverpb__RangeResponse *page)
+/* Replaces the cursor's rows with a copy of the page, and moves the pager on to the next page. */
+static void store_page(struct cursor *cursor, const Etcdserverpb__RangeResponse *page)
 {
     arena_reset(&cursor->arena);
     cursor->rows = arena_alloc(&cursor->arena, page->n_kvs * sizeof(*cursor->rows));
     cursor->count = page->n_kvs;
-    cursor->at = 0;
+    cursor->index = 0;
     for (size_t i = 0; i < page->n_kvs; i++) {
         struct kv_row *row = &cursor->rows[i];
         *row = cursor_row_of(page->kvs[i]);
@@ -59,12 +60,13 @@ static void keep_page(struct cursor *cursor, const Etcdserverpb__RangeResponse *
     range_pager_advance(&cursor->pager, page);
 }
 
+/* Stores the page, or the error. After an error that a smaller page may cure, the next cursor_peek() retries. */
 static void cursor_on_page(void *ctx, const struct client_result *result, void *reply)
 {
     struct cursor *cursor = ctx;
     cursor->rpc = NULL;
     if (reply != NULL) {
-        keep_page(cursor, reply);
+        store_page(cursor, reply);
     } else if (!range_pager_shrink(&cursor->pager, result->status, result->error)) {
         cursor->has_failed = true;
         (void)!errf(&cursor->error, ERR_IO, "%s", result->error);
@@ -75,8 +77,8 @@ static void cursor_on_page(void *ctx, const struct client_result *result, void *
 enum cursor_state cursor_peek(struct cursor *cursor, const struct kv_row **out)
 {
     *out = NULL;
-    if (cursor->at < cursor->count) {
-        *out = &cursor->rows[cursor->at];
+    if (cursor->index < cursor->count) {
+        *out = &cursor->rows[cursor->index];
         return CURSOR_ROW;
     }
     if (cursor->has_failed || !cursor->pager.has_more) {
@@ -92,8 +94,8 @@ enum cursor_state cursor_peek(struct cursor *cursor, const struct kv_row **out)
 
 void cursor_next(struct cursor *cursor)
 {
-    ASSERT(cursor->at < cursor->count);
-    cursor->at++;
+    ASSERT(cursor->index < cursor->count);
+    cursor->index++;
 }
 
 bool cursor_is_compacted(const struct cursor *cursor)

@@ -46,7 +46,7 @@ struct cursor {
     struct arena arena; /* of the page */
     struct kv_row *rows;
     size_t count;
-    size_t at;
+    size_t index; /* the index of the current row */
     bool has_failed;
 };
 

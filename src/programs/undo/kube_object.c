@@ -1,4 +1,7 @@
-/* The field numbers are those of k8s.io/apimachinery and k8s.io/api/core/v1, which never change. */
+/* Extracts the fields of struct kube_object from the three formats in which the API server stores objects: protobuf
+ * (the magic "k8s\0", then an envelope with the type and the raw object), JSON and CBOR.
+ *
+ * The protobuf field numbers are those of k8s.io/apimachinery and k8s.io/api/core/v1, which never change. */
 #include "programs/undo/kube_object.h"
 
 #include "codec/json/json.h"
@@ -205,6 +208,7 @@ bool kube_object_is_terminating(struct slice value)
     struct slice field = SLICE("deletionTimestamp");
     struct kube_object object;
     struct arena arena;
+    /* JSON and CBOR spell out the field's name, so most values need no parsing. */
     if (!slice_starts(value, PROTOBUF_MAGIC) &&
         (value.len == 0 || memmem(value.data, value.len, field.data, field.len) == NULL)) {
         return false;

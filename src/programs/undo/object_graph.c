@@ -69,21 +69,22 @@ static int compare_stages(const void *left, const void *right)
     return slice_cmp(a->key, b->key);
 }
 
-/* Updates a node from its owners, in a graph that is sorted by UID. Returns true if it changed. */
-static bool follow_owners(const struct object_graph *graph, struct object_node *node)
+/* Moves a node to a stage after all its owners, and marks it as an orphan if they are all skipped. The graph must be
+ * sorted by UID. Returns true if the node changed. */
+static bool update_from_owners(const struct object_graph *graph, struct object_node *node)
 {
     unsigned stage = node->stage;
-    bool has_owner = node->owner_count == 0;
+    bool is_owner_available = node->owner_count == 0;
     for (size_t i = 0; i < node->owner_count; i++) {
         const struct object_node wanted = {.uid = node->owners[i]};
         const struct object_node *owner = bsearch(
             &wanted, graph->nodes.data, object_graph_count(graph), sizeof(wanted), compare_uids);
         unsigned earliest = owner == NULL ? STAGE_UNKNOWN_OWNER : owner->stage + 1U;
         stage = MAX(earliest, stage);
-        has_owner = has_owner || owner == NULL || !owner->is_skipped;
+        is_owner_available = is_owner_available || owner == NULL || !owner->is_skipped;
     }
     stage = MIN(stage, STAGE_MAX);
-    bool becomes_orphan = !has_owner && !node->is_present && !node->is_skipped;
+    bool becomes_orphan = !is_owner_available && !node->is_present && !node->is_skipped;
     bool has_changed = stage != node->stage || becomes_orphan;
     node->stage = (uint8_t)stage;
     node->is_orphan = node->is_orphan || becomes_orphan;
@@ -98,12 +99,12 @@ void object_graph_order(struct object_graph *graph)
         return;
     }
     qsort(graph->nodes.data, count, sizeof(struct object_node), compare_uids);
-    /* Each round settles at least one more generation. */
+    /* Each round gives at least one more generation of dependents its final stage. */
     bool has_changed = true;
     for (int round = 0; round < STAGE_MAX && has_changed; round++) {
         has_changed = false;
         for (size_t i = 0; i < count; i++) {
-            has_changed = follow_owners(graph, object_graph_at(graph, i)) || has_changed;
+            has_changed = update_from_owners(graph, object_graph_at(graph, i)) || has_changed;
         }
     }
     qsort(graph->nodes.data, count, sizeof(struct object_node), compare_stages);

@@ -4,7 +4,16 @@
  * With a revision, the old values are the source's keys at that revision. Without one, they are the
  * previous values of the deletions in the source's history, sorted; the last one of each key counts.
  * A backup may end before a deletion, so its newest keys count as deleted after its other deletions,
- * and those in the target's own history after all of them. */
+ * and those in the target's own history after all of them.
+ *
+ * The steps (undo_priv.h) run from the bottom of this file to the top. With a revision, planning starts at 4.
+ *
+ * 1. history_step waits while the change feed passes the source's deletions to a sorter.
+ * 2. backup_keys_step, only with a backup, adds its newest keys and starts the feed of the target's history.
+ * 3. sort_step waits for that feed, and sorts the deletions by key.
+ * 4. merge_step plans one key per call. If a value to undelete is a Kubernetes object with a deletionTimestamp,
+ *    search_step looks for its last intact version, the one without, by reading the key at earlier revisions.
+ * 5. finish_plan adds the final remarks, and continues with plan_quotas.c. */
 #include "programs/undo/undo_priv.h"
 
 #include "programs/spool/sorter.h"
@@ -20,10 +29,11 @@
 #define LEASE_TEXT_MAX 32
 
 struct key_planner {
-    /* NULL with a revision. An entry's number is the deletion's; its value is is_from_target and the row. */
+    /* The deleted values, sorted by key; NULL if the request has a revision. An entry's number is the revision of
+     * the deletion. Its value is a byte for is_from_target, then the encoded row. */
     struct sorter *deletions;
-    struct spool_entry ahead; /* the sorter's next entry */
-    bool has_ahead;
+    struct spool_entry next_deletion; /* the sorter's next entry */
+    bool has_next_deletion;
     /* The old value that is being merged. The row points into the buffers. */
     bool has_old;
     struct kv_row old;
@@ -31,17 +41,18 @@ struct key_planner {
     bool is_from_target; /* The deletion is from the history that follows a backup. */
     struct buf key;
     struct buf value;
-    uint64_t old_count;
-    uint64_t current_count;
+    uint64_t old_count;     /* the old values that were read */
+    uint64_t current_count; /* the target's keys that were read */
     int64_t first_deletion; /* the range of the deletions that the plan undoes */
     int64_t last_deletion;
+    /* the revisions that neither the backup nor the target's history covers */
     struct undo_hole hole;
-    /* The last version without deletionTimestamp is at `low` - 1 or later, and before `high`. */
+    /* The search for the last intact version. The revisions in [low, high) are still to be examined. */
     struct cursor probe;
     int64_t low;
     int64_t high;
     unsigned probe_count;
-    bool has_intact_version;
+    bool has_intact_version; /* `old` holds the latest intact version found so far. */
     bool has_skipped_lease;
     bool has_skipped_rule;
 };
@@ -78,6 +89,7 @@ static const char *describe_lease(const struct kv_row *row, char text[static LEA
     return text;
 }
 
+/* Skips a key whose lease differs, with a remark. If the request names only this key, fails the undo instead. */
 static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row *old,
                         const struct kv_row *current)
 {
@@ -104,21 +116,23 @@ static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row
     return true;
 }
 
+/* Plans to create the key with its old value, and extends the range of undone deletions. */
 static bool add_create(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
     struct undo_change change = undo__change(undo, &keys->old, NULL);
-    int64_t at = keys->deleted_at;
+    int64_t deletion = keys->deleted_at;
     keys->has_old = false;
-    if (at != 0 && (keys->first_deletion == 0 || at < keys->first_deletion)) {
-        keys->first_deletion = at;
+    if (deletion != 0 && (keys->first_deletion == 0 || deletion < keys->first_deletion)) {
+        keys->first_deletion = deletion;
     }
-    keys->last_deletion = MAX(at, keys->last_deletion);
+    keys->last_deletion = MAX(deletion, keys->last_deletion);
     return undo__add(undo, &change);
 }
 
 /* ---- the version before a Kubernetes deletion ------------------------------------------------- */
 
+/* Restores the intact version that the search found, or reports that there is none, and returns to the merge. */
 static bool end_search(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
@@ -153,9 +167,10 @@ static bool end_search(struct undo *undo)
 
 static bool search_step(struct undo *undo);
 
-/* A backup would respond with an outdated version for a revision that it lacks. That is only acceptable if the deletion
- * is reported as uncertain too. */
-static const struct undo_store *store_of_version(const struct undo *undo, int64_t revision)
+/* Chooses where to read the key at `revision`. The target is used if it still has that revision of a key that it
+ * deleted. It is also used for a revision in the hole if the deletion came after the hole: the backup would return
+ * an outdated version, and no omission would be reported. */
+static const struct undo_store *store_for_revision(const struct undo *undo, int64_t revision)
 {
     const struct key_planner *keys = undo->keys;
     bool is_retained = keys->is_from_target && revision >= change_feed_compacted(undo->feed);
@@ -164,6 +179,7 @@ static const struct undo_store *store_of_version(const struct undo *undo, int64_
     return is_retained || is_in_hole ? &undo->options.target : &undo->options.source;
 }
 
+/* Starts reading the key at the next revision to examine, or ends the search. */
 static bool start_probe(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
@@ -173,13 +189,14 @@ static bool start_probe(struct undo *undo)
     int64_t revision = keys->probe_count++ < LINEAR_PROBES
                            ? keys->high - 1
                            : keys->low + (keys->high - keys->low) / 2;
-    cursor_open(&keys->probe, store_of_version(undo, revision),
+    cursor_open(&keys->probe, store_for_revision(undo, revision),
                 &(struct cursor_range){.key = keys->old.key, .revision = revision});
     undo->step = search_step;
     return true;
 }
 
-/* Kubernetes never removes a deletionTimestamp, so the versions that have one are the last ones. */
+/* Narrows [low, high) by the version that was read. Kubernetes never removes a deletionTimestamp, so the versions
+ * that have one are the last ones. A compacted revision or an absent key raises `low`. */
 static bool search_step(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
@@ -205,15 +222,16 @@ static bool search_step(struct undo *undo)
 
 /* ---- the merge -------------------------------------------------------------------------------- */
 
-static bool read_ahead(struct undo *undo)
+static bool read_next_deletion(struct undo *undo)
 {
     struct errbuf why;
-    enum err err = sorter_next(undo->keys->deletions, &undo->keys->ahead, &why);
-    undo->keys->has_ahead = err == ERR_OK;
+    enum err err = sorter_next(undo->keys->deletions, &undo->keys->next_deletion, &why);
+    undo->keys->has_next_deletion = err == ERR_OK;
     return err == ERR_OK || err == ERR_EOF || undo__fail_spool(undo, err, &why);
 }
 
-/* Loads the next old value, if there is one. Returns false if the step has to return. */
+/* Loads the next old value, if there is one: from the cursor if the request has a revision, or else the last sorted
+ * deletion of the next key. Returns false to wait, or after a failure. */
 static bool load_old(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
@@ -227,18 +245,19 @@ static bool load_old(struct undo *undo)
             cursor_next(&undo->old);
         }
     }
-    while (keys->has_ahead && (!keys->has_old || slice_eq(keys->ahead.key, keys->old.key))) {
+    while (keys->has_next_deletion &&
+           (!keys->has_old || slice_eq(keys->next_deletion.key, keys->old.key))) {
         struct kv_row deleted;
-        if (keys->ahead.value.len == 0 ||
-            kv_row_decode(slice_skip(keys->ahead.value, 1), &deleted) != ERR_OK) {
+        if (keys->next_deletion.value.len == 0 ||
+            kv_row_decode(slice_skip(keys->next_deletion.value, 1), &deleted) != ERR_OK) {
             return undo__fail(undo, "the temporary file that lists the keys to restore is corrupt; "
                                     "run the command again");
         }
-        deleted.key = keys->ahead.key;
+        deleted.key = keys->next_deletion.key;
         set_old(keys, &deleted);
-        keys->deleted_at = keys->ahead.number;
-        keys->is_from_target = keys->ahead.value.data[0] != 0;
-        if (!read_ahead(undo)) {
+        keys->deleted_at = keys->next_deletion.number;
+        keys->is_from_target = keys->next_deletion.value.data[0] != 0;
+        if (!read_next_deletion(undo)) {
             return false;
         }
     }
@@ -309,7 +328,8 @@ static void report_hole(struct undo *undo)
                  hole->until, wording->use_backup, wording->select_state, example);
 }
 
-static bool conclude(struct undo *undo)
+/* Ends the merge: fails if there is nothing to restore, adds the final remarks, and continues with the quota check. */
+static bool finish_plan(struct undo *undo)
 {
     const struct key_planner *keys = undo->keys;
     const struct undo_request *request = &undo->request;
@@ -342,6 +362,7 @@ static bool conclude(struct undo *undo)
     return undo__plan_quotas(undo);
 }
 
+/* Plans the undelete of keys->old. `current` is the same key in the target, or NULL. */
 static bool plan_undelete(struct undo *undo, const struct kv_row *current)
 {
     struct key_planner *keys = undo->keys;
@@ -364,6 +385,7 @@ static bool plan_undelete(struct undo *undo, const struct kv_row *current)
     return start_probe(undo);
 }
 
+/* Plans the revert to keys->old. `current` is the same key in the target, or NULL. */
 static bool plan_revert(struct undo *undo, const struct kv_row *current)
 {
     struct key_planner *keys = undo->keys;
@@ -395,8 +417,9 @@ static bool plan_revert(struct undo *undo, const struct kv_row *current)
     return undo__add(undo, &change);
 }
 
-/* Limits and quotas are settings of the live cluster, so only a request that names their prefix changes them. */
-static bool skips_rule(struct undo *undo, struct slice key)
+/* Returns true, with one note, for a key that stores a limit or a quota (state/rule.h). Those are settings of the
+ * live cluster, so only a request that names their prefix changes them. */
+static bool skip_if_limit_or_quota(struct undo *undo, struct slice key)
 {
     if (!rule_is_key(key) || rule_is_key(undo->request.key)) {
         return false;
@@ -418,15 +441,17 @@ static bool merge_step(struct undo *undo)
     if ((!keys->has_old && !load_old(undo)) || !undo__peek(undo, &undo->current, &current)) {
         return false;
     }
-    if (keys->has_old && skips_rule(undo, keys->old.key)) {
+    if (keys->has_old && skip_if_limit_or_quota(undo, keys->old.key)) {
         keys->has_old = false;
         keys->old_count--;
         return true;
     }
-    if (current != NULL && skips_rule(undo, current->key)) {
+    if (current != NULL && skip_if_limit_or_quota(undo, current->key)) {
         cursor_next(&undo->current);
         return true;
     }
+    /* Negative: the key has only an old value. Zero: it also exists in the target. Positive: it exists only in the
+     * target, or both streams have ended. */
     int order = !keys->has_old ? 1 : current == NULL ? -1 : slice_cmp(keys->old.key, current->key);
     if (order >= 0 && current != NULL) {
         keys->current_count++;
@@ -435,8 +460,10 @@ static bool merge_step(struct undo *undo)
     if (order <= 0) {
         return (is_revert ? plan_revert : plan_undelete)(undo, order == 0 ? current : NULL);
     }
+    /* After the last old value, only a revert continues, to delete newer keys. If it had no old value at all, it
+     * fails instead of deleting everything. */
     if (!keys->has_old && (current == NULL || !is_revert || keys->old_count == 0)) {
-        return conclude(undo);
+        return finish_plan(undo);
     }
     if (is_revert && has_other_lease(undo, NULL, current)) {
         return skip_leased(undo, current->key, NULL, current);
@@ -452,7 +479,8 @@ static bool merge_step(struct undo *undo)
 static bool start_merge(struct undo *undo)
 {
     const struct undo_request *request = &undo->request;
-    /* In a later state, a key could be absent because of a deletion that the feed has not seen. */
+    /* Read the target at the feed's last revision. Later, a key could be absent because of a deletion that the feed
+     * has not seen. */
     int64_t revision = undo->feed == NULL ? 0 : change_feed_newest(undo->feed);
     cursor_open(&undo->current, &undo->options.target,
                 &(struct cursor_range){.key = request->key,
@@ -465,6 +493,7 @@ static bool start_merge(struct undo *undo)
 
 /* ---- deletions in the history ----------------------------------------------------------------- */
 
+/* Adds a deleted value to the sorter. `revision` is that of the deletion, or 0 for one of the backup's newest keys. */
 static bool add_deletion(struct undo *undo, struct kv_row row, int64_t revision)
 {
     struct errbuf why;
@@ -485,8 +514,8 @@ static bool keys_on_change(void *ctx, const Mvccpb__Event *event)
         return true;
     }
     if (event->prev_kv == NULL) {
-        /* The feed starts after the compaction, so only a newer one can have taken the value.
-         * A backup lacks it only at its beginning or after a gap, which report_hole() judges. */
+        /* The deleted value is missing. Ignore that in a backup, which lacks it only at its beginning or after a gap
+         * (see report_hole()). In a cluster, fail: a compaction has overtaken the feed. */
         return (undo__reads_backup(undo) && undo->backup_end == 0) ||
                undo__fail(
                    undo,
@@ -505,7 +534,7 @@ static bool sort_step(struct undo *undo)
     undo->keys->hole = undo__hole(undo);
     enum err err = sorter_finish(undo->keys->deletions, &why);
     return err != ERR_OK ? undo__fail_spool(undo, err, &why)
-                         : read_ahead(undo) && start_merge(undo);
+                         : read_next_deletion(undo) && start_merge(undo);
 }
 
 static bool backup_keys_step(struct undo *undo)

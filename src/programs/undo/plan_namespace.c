@@ -1,13 +1,17 @@
-/* Plans the recovery of a Kubernetes namespace:
+/* Plans the recovery of a Kubernetes namespace. The steps (undo_priv.h) run from the bottom of this file to the top:
  *
- * 1. The history of the Namespace's key gives the last revision before its deletion began.
- * 2. The source is searched at that revision, resource by resource, for keys of the form
- *    PREFIX/RESOURCE/NAMESPACE/NAME, and each is compared with the target.
- * 3. The target is checked for what the objects refer to: Service addresses, volumes, definitions.
- * 4. The objects are added to the plan in the order of programs/undo/object_graph.h.
+ * 1. current_namespace_step reads the Namespace object in the target.
+ * 2. history_step finds, in the history of that key, the last revision before its deletion began.
+ * 3. old_namespace_step, resource_step and object_step search the source at that revision, resource by resource, for
+ *    keys of the form PREFIX/RESOURCE/NAMESPACE/NAME. Each becomes a node of the object graph, and is compared with
+ *    the target.
+ * 4. definition_step, service_step and volume_step check the target for what the objects refer to:
+ *    CustomResourceDefinitions, Service addresses and PersistentVolumes.
+ * 5. emit_step adds the objects to the plan, owners before dependents (programs/undo/object_graph.h).
  *
- * Values are restored byte for byte under their keys, so they keep their UIDs, and encrypted ones
- * stay valid. An object that exists and is not being deleted is never overwritten. */
+ * Values are restored byte for byte under their keys, so they keep their UIDs, and encrypted ones stay valid. An
+ * object is "terminating" if it has a deletionTimestamp, and "opaque" if it cannot be decoded, as when it is
+ * encrypted. An object that exists and is not terminating is never overwritten. */
 #include "programs/undo/undo_priv.h"
 
 #include "programs/undo/object_graph.h"
@@ -19,13 +23,13 @@
 #define GRAPH_BYTES_MAX ((size_t)64 * 1024 * 1024)
 
 /* What the history of the Namespace's key has shown so far. */
-struct trail {
-    int64_t deletion;   /* the revision at which the last deletion began, or 0 */
-    bool has_beginning; /* The version before that revision is retained. */
-    bool is_opaque;     /* That version cannot be read, so the deletion may have begun earlier. */
-    bool is_deleting;   /* The last version has a deletionTimestamp. */
-    bool is_alive;      /* The last version has none, as far as it can be read. */
-    bool is_last_opaque;
+struct history {
+    int64_t deletion;               /* the revision at which the last deletion began, or 0 */
+    bool has_state_before_deletion; /* The version before that revision is retained. */
+    bool is_opaque; /* That version cannot be read, so the deletion may have begun earlier. */
+    bool is_last_terminating; /* The last version has a deletionTimestamp. */
+    bool is_last_intact;      /* The last version has none, as far as it can be read. */
+    bool is_last_opaque;      /* The last version cannot be read. */
 };
 
 /* An address that a Service of the namespace had. */
@@ -36,18 +40,18 @@ struct address {
 
 struct namespace_planner {
     struct slice key; /* of the Namespace */
-    struct trail trail;
-    struct trail target_trail; /* with a backup: the same from the target's own history */
-    bool has_opaque;           /* An object that cannot be read is restored. */
-    bool has_dependents;       /* An object with an owner is restored. */
-    bool exists;               /* The target has the Namespace, as `now`. */
-    bool is_terminating;
-    struct kv_row now;
-    int64_t target_revision;
-    struct buf resource;   /* the key prefix of the current resource: "/registry/pods/" */
-    size_t resource_first; /* its first node */
+    struct history history;
+    struct history target_history; /* with a backup: the same from the target's own history */
+    bool has_opaque;               /* An object that cannot be read is restored. */
+    bool has_dependents;           /* An object with an owner is restored. */
+    bool exists;                   /* The target has the Namespace, in `current_row`. */
+    bool is_terminating;           /* That Namespace is terminating. */
+    struct kv_row current_row;
+    int64_t target_revision; /* at which the target is read */
+    struct buf resource;     /* the key prefix of the current resource: "/registry/pods/" */
+    size_t resource_first;   /* the index of that resource's first node in the graph */
     struct arena scratch;
-    struct spool values;
+    struct spool values; /* each node's encoded change, between its `start` and `end` */
     struct object_graph graph;
     struct buf addresses; /* an array of struct address */
     size_t next;          /* the node that a step continues with */
@@ -74,6 +78,8 @@ static void open_target(struct undo *undo, const char *directory, struct slice n
     buf_fini(&key);
 }
 
+/* Sets the change's action and guard. An absent object is created. An existing one is overwritten only if it is the
+ * same object and is terminating; otherwise it is kept. */
 void undo__decide_object(const struct undo *undo, struct undo_change *change,
                          const struct kv_row *current)
 {
@@ -112,10 +118,10 @@ static void note_addresses(struct undo *undo)
     }
 }
 
-/* The garbage collector caches the UIDs of deleted owners, and no write to etcd removes one from that cache. It consults
- * the cache when an object loses an owner, which is harmless unless the object has another one. */
-static void check_owners(struct undo *undo, const struct object_node *node,
-                         const struct undo_change *change)
+/* Warns about a restored object with several owners. The garbage collector caches the UIDs of deleted owners, and no
+ * write to etcd clears that cache, so it would delete the object as soon as any one owner goes. */
+static void warn_of_several_owners(struct undo *undo, const struct object_node *node,
+                                   const struct undo_change *change)
 {
     undo->namespace->has_dependents |= node->owner_count > 0 && change->action != UNDO_KEEP;
     if (node->owner_count > 1 && change->action != UNDO_KEEP) {
@@ -127,6 +133,8 @@ static void check_owners(struct undo *undo, const struct object_node *node,
     }
 }
 
+/* Adds the next node of the sorted graph to the plan. After the last one, adds the final notes and continues with
+ * the quota check. */
 static bool emit_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -165,9 +173,9 @@ static bool emit_step(struct undo *undo)
     if (is_added) {
         struct undo_change change = undo__decode(&entry);
         change.stage = node->stage;
-        check_owners(undo, node, &change);
+        warn_of_several_owners(undo, node, &change);
         undo->summary.unchanged += change.action == UNDO_KEEP;
-        /* The namespace controller may still delete an object that is intact now. */
+        /* In a terminating namespace, plan even an intact object: the namespace controller may still delete it. */
         is_added =
             (change.action == UNDO_KEEP && !planner->is_terminating) || undo__add(undo, &change);
     }
@@ -175,8 +183,9 @@ static bool emit_step(struct undo *undo)
     return is_added;
 }
 
-/* The namespace controller deletes whatever appears in a terminating namespace, and an active one
- * would let controllers replace the missing objects. Without the Namespace, neither happens. */
+/* Sorts the graph and, if the Namespace is terminating, first plans its removal. The namespace controller deletes
+ * whatever appears in a terminating namespace, and an active one would let controllers replace the missing objects.
+ * Without the Namespace, neither happens. */
 static bool start_emitting(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -184,18 +193,20 @@ static bool start_emitting(struct undo *undo)
     planner->next = 0;
     undo->step = emit_step;
     return !planner->is_terminating ||
-           undo__add(undo, &(struct undo_change){.action = UNDO_DELETE,
-                                                 .key = planner->key,
-                                                 .create_revision = planner->now.create_revision,
-                                                 .current_revision = planner->now.mod_revision,
-                                                 .growth = -undo__stored_size(&planner->now),
-                                                 .stage = STAGE_STOP_DELETION});
+           undo__add(undo,
+                     &(struct undo_change){.action = UNDO_DELETE,
+                                           .key = planner->key,
+                                           .create_revision = planner->current_row.create_revision,
+                                           .current_revision = planner->current_row.mod_revision,
+                                           .growth = -undo__stored_size(&planner->current_row),
+                                           .stage = STAGE_STOP_DELETION});
 }
 
 /* ---- what the objects refer to ---------------------------------------------------------------- */
 
 static bool next_volume(struct undo *undo);
 
+/* Reports whether the PersistentVolume of the current claim still exists and is still bound to that claim. */
 static bool volume_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -223,6 +234,7 @@ static bool volume_step(struct undo *undo)
     return next_volume(undo);
 }
 
+/* Starts reading the volume of the next claim to be restored. After the last claim, continues with emit_step. */
 static bool next_volume(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -276,7 +288,8 @@ static bool service_step(struct undo *undo)
     return true;
 }
 
-static bool start_checks(struct undo *undo)
+/* Starts comparing the addresses of restored Services with those of all Services in the target. */
+static bool start_service_check(struct undo *undo)
 {
     struct buf *addresses = &undo->namespace->addresses;
     if (addresses->len == 0) {
@@ -291,17 +304,18 @@ static bool start_checks(struct undo *undo)
 
 /* ---- the objects ------------------------------------------------------------------------------ */
 
-/* Decides whether the object is restored over `current`, which is NULL for an absent key. */
-static void judge_object(struct undo *undo, struct object_node *node,
-                         const struct kube_object *object, const struct kv_row *old,
-                         const struct kv_row *current)
+/* Marks the node as present, or as skipped if it was already terminating or another object has its name now. Also
+ * collects the addresses of a Service to be restored. `current` is NULL for an absent key. */
+static void classify_object(struct undo *undo, struct object_node *node,
+                            const struct kube_object *object, const struct kv_row *old,
+                            const struct kv_row *current)
 {
     struct namespace_planner *planner = undo->namespace;
     struct kube_object now = {0};
     if (current != NULL) {
         kube_object_read(&planner->scratch, current->value, &now);
     }
-    /* The UID of an encrypted object cannot be read. */
+    /* The object is present if it has the same UID. If no UID can be read, compare the creation or the bytes. */
     node->is_present = current != NULL && slice_eq(now.uid, object->uid) &&
                        (now.uid.len > 0 || current->create_revision == old->create_revision ||
                         slice_eq(current->value, old->value));
@@ -328,6 +342,7 @@ static void judge_object(struct undo *undo, struct object_node *node,
     }
 }
 
+/* Adds an object to the graph, and its change to planner->values. */
 static bool add_object(struct undo *undo, const struct kv_row *old, const struct kv_row *current)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -348,7 +363,7 @@ static bool add_object(struct undo *undo, const struct kv_row *old, const struct
         undo__remark(undo, TOPIC_OTHER_LEASE, "%s is skipped: it had a lease. To restore it, %s.",
                      undo__show(old->key).text, undo->options.wording->include_leased);
     }
-    judge_object(undo, node, &object, old, current);
+    classify_object(undo, node, &object, old, current);
     planner->has_opaque = planner->has_opaque || (!is_readable && current == NULL);
     struct undo_change change = undo__change(undo, old, current);
     undo__decide_object(undo, &change, current);
@@ -360,7 +375,7 @@ static bool add_object(struct undo *undo, const struct kv_row *old, const struct
     return err == ERR_OK || undo__fail_spool(undo, err, &why);
 }
 
-/* Looks for the first key of the source from `from` on. */
+/* Starts reading the source's first key at or after `from`, from which resource_step learns the next resource. */
 static bool seek_resource(struct undo *undo, struct slice from)
 {
     cursor_open(&undo->old, &undo->options.source,
@@ -414,6 +429,8 @@ static bool definition_step(struct undo *undo)
     return skip_resource(undo);
 }
 
+/* Merges the current resource's objects in the source and the target, one key per call. After the last object of a
+ * custom resource, checks that its definition exists. */
 static bool object_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -445,6 +462,8 @@ static bool object_step(struct undo *undo)
     return add_object(undo, old, order == 0 ? current : NULL);
 }
 
+/* Takes the resource from the key that seek_resource() found, and opens both cursors on the namespace's objects of
+ * that resource. Skips Events, and keys that belong to no resource. */
 static bool resource_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -454,7 +473,7 @@ static bool resource_step(struct undo *undo)
         return false;
     }
     if (row == NULL) {
-        return start_checks(undo);
+        return start_service_check(undo);
     }
     size_t prefix_len = undo->request.etcd_prefix.len;
     if (!slice_starts(row->key, undo->request.etcd_prefix)) {
@@ -488,6 +507,7 @@ static bool resource_step(struct undo *undo)
 
 /* ---- the Namespace ---------------------------------------------------------------------------- */
 
+/* Checks that the Namespace was intact at the chosen revision, and adds it to the graph. */
 static bool old_namespace_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -512,7 +532,7 @@ static bool old_namespace_step(struct undo *undo)
                      "restored.",
                      name_of(undo).text);
     }
-    return add_object(undo, old, undo->is_namespace_down ? NULL : &planner->now) &&
+    return add_object(undo, old, undo->is_namespace_down ? NULL : &planner->current_row) &&
            seek_resource(undo, SLICE_EMPTY);
 }
 
@@ -528,24 +548,26 @@ static bool start_objects(struct undo *undo)
     return true;
 }
 
+/* Updates the history summary with one version of the Namespace, from the source or, after a backup, the target. */
 static bool namespace_on_change(void *ctx, const Mvccpb__Event *event)
 {
     struct undo *undo = ctx;
-    struct trail *trail =
-        undo->backup_end == 0 ? &undo->namespace->trail : &undo->namespace->target_trail;
+    struct history *history =
+        undo->backup_end == 0 ? &undo->namespace->history : &undo->namespace->target_history;
     struct kube_object object;
     bool is_put = event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE;
     arena_reset(&undo->namespace->scratch);
     bool is_readable =
         kube_object_read(&undo->namespace->scratch, pb_bytes(event->kv->value), &object);
-    if ((!is_put || object.is_terminating) && !trail->is_deleting) {
-        trail->deletion = event->kv->mod_revision;
-        trail->has_beginning = trail->is_alive;
-        trail->is_opaque = trail->is_last_opaque;
+    /* A deletion begins with the first deletionTimestamp, or with the removal of a key that had none. */
+    if ((!is_put || object.is_terminating) && !history->is_last_terminating) {
+        history->deletion = event->kv->mod_revision;
+        history->has_state_before_deletion = history->is_last_intact;
+        history->is_opaque = history->is_last_opaque;
     }
-    trail->is_deleting = object.is_terminating;
-    trail->is_alive = is_put && !object.is_terminating;
-    trail->is_last_opaque = is_put && !is_readable;
+    history->is_last_terminating = object.is_terminating;
+    history->is_last_intact = is_put && !object.is_terminating;
+    history->is_last_opaque = is_put && !is_readable;
     return true;
 }
 
@@ -554,7 +576,7 @@ static bool fail_without_deletion(struct undo *undo)
     const struct undo_wording *wording = undo->options.wording;
     bool may_be_compacted = !undo__reads_backup(undo) && change_feed_compacted(undo->feed) > 0;
     const char *hint = may_be_compacted ? wording->use_backup : "";
-    if (undo->namespace->trail.is_alive) {
+    if (undo->namespace->history.is_last_intact) {
         return undo__fail(
             undo, "namespace %s is not deleted%s%s", name_of(undo).text,
             may_be_compacted ? ". If it was recreated and its deletion has been compacted, " : "",
@@ -584,35 +606,36 @@ static void report_hole(struct undo *undo)
 static void choose_source(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
-    const struct trail *own = &planner->target_trail;
-    if (own->has_beginning &&
-        (own->deletion != planner->trail.deletion || own->deletion <= undo->options.gaps_until)) {
-        planner->trail = *own;
+    const struct history *in_target = &planner->target_history;
+    if (in_target->has_state_before_deletion && (in_target->deletion != planner->history.deletion ||
+                                                 in_target->deletion <= undo->options.gaps_until)) {
+        planner->history = *in_target;
         undo->options.source = undo->options.target;
         undo->summary.needs_no_backup = true;
     }
 }
 
-static bool trail_step(struct undo *undo)
+/* Waits for the history of the Namespace's key, and chooses the revision to restore. */
+static bool history_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
-    const struct trail *trail = &planner->trail;
+    const struct history *history = &planner->history;
     if (!undo->is_feed_over ||
         undo__continue_feed(undo, planner->key, false, namespace_on_change)) {
         return false;
     }
     choose_source(undo);
     /* The namespace is intact at the end of the backup, but was deleted or recreated later. */
-    if (undo__reads_backup(undo) && trail->is_alive &&
-        (undo->is_namespace_down || planner->now.create_revision > undo->backup_end)) {
+    if (undo__reads_backup(undo) && history->is_last_intact &&
+        (undo->is_namespace_down || planner->current_row.create_revision > undo->backup_end)) {
         undo->summary.revision = undo->backup_end;
         report_hole(undo);
         return start_objects(undo);
     }
-    if (trail->deletion == 0) {
+    if (history->deletion == 0) {
         return fail_without_deletion(undo);
     }
-    if (!trail->has_beginning) {
+    if (!history->has_state_before_deletion) {
         return undo__fail(undo,
                           "cannot restore namespace %s, because its state before the deletion is "
                           "not available: it %s%s",
@@ -620,7 +643,7 @@ static bool trail_step(struct undo *undo)
                           undo__reads_backup(undo) ? "is not in the backup" : "has been compacted",
                           undo__backup_hint(undo));
     }
-    if (trail->is_opaque) {
+    if (history->is_opaque) {
         return undo__fail(undo,
                           "cannot tell when the deletion of namespace %s began, because the "
                           "Namespace is encrypted or in an unknown format: %s. `etcdctl history "
@@ -628,7 +651,7 @@ static bool trail_step(struct undo *undo)
                           name_of(undo).text, undo->options.wording->select_state,
                           undo__show(planner->key).text);
     }
-    undo->summary.revision = trail->deletion - 1;
+    undo->summary.revision = history->deletion - 1;
     report_hole(undo);
     return start_objects(undo);
 }
@@ -643,9 +666,9 @@ static bool current_namespace_step(struct undo *undo)
     planner->target_revision = undo->current.pager.revision;
     planner->exists = row != NULL;
     if (row != NULL) {
-        planner->now = *row;
-        planner->now.key = planner->key;
-        planner->now.value = object_graph_copy(&planner->graph, row->value);
+        planner->current_row = *row;
+        planner->current_row.key = planner->key;
+        planner->current_row.value = object_graph_copy(&planner->graph, row->value);
         planner->is_terminating = kube_object_is_terminating(row->value);
     }
     undo->is_namespace_down = !planner->exists || planner->is_terminating;
@@ -653,7 +676,7 @@ static bool current_namespace_step(struct undo *undo)
         return start_objects(undo);
     }
     undo__start_feed(undo, planner->key, false, namespace_on_change);
-    undo->step = trail_step;
+    undo->step = history_step;
     return true;
 }
 

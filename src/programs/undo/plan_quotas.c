@@ -1,7 +1,11 @@
 /* The last step of planning refuses a result that exceeds a prefix quota, which would otherwise stop the writes halfway.
  *
  * Only etcd.c has quotas, and it shows them only to the role root. If they cannot be read, the plan stands, and the
- * server rejects the first transaction that does not fit. */
+ * server rejects the first transaction that does not fit.
+ *
+ * The server lists its quotas, which it calls rules, with their usage. For each one that overlaps the restored keys,
+ * next_quota reads the rule's key, which holds the limit, and quota_step compares the limit with the usage after the
+ * plan. */
 #include "programs/undo/undo_priv.h"
 
 #include "state/quota_forecast.h"
@@ -17,7 +21,7 @@ struct quota_planner {
     struct client_rpc *rpc;
     struct usage *usages;
     size_t count;
-    size_t next;
+    size_t next; /* the index of the usage to check next */
 };
 
 static bool count_change(void *ctx, const struct undo_change *change)
@@ -28,6 +32,7 @@ static bool count_change(void *ctx, const struct undo_change *change)
     return true;
 }
 
+/* Adds the plan's changes to the quota's usage. Returns false, after failing the undo, if they do not fit. */
 static bool check_quota(struct undo *undo, const struct rule *rule, const struct usage *usage)
 {
     struct quota_forecast forecast = {.rule = *rule, .used = usage->used};
@@ -45,6 +50,7 @@ static bool check_quota(struct undo *undo, const struct rule *rule, const struct
 
 static bool quota_step(struct undo *undo);
 
+/* Waits for the list of rules, and then starts reading the next quota's key. Ends planning after the last. */
 static bool next_quota(struct undo *undo)
 {
     const struct quota_planner *planner = undo->quotas;
@@ -60,6 +66,7 @@ static bool next_quota(struct undo *undo)
     return true;
 }
 
+/* Checks the quota that was read, unless it is gone, invalid or not enforced. Returns true to continue. */
 static bool quota_step(struct undo *undo)
 {
     const struct kv_row *row = NULL;
@@ -74,7 +81,8 @@ static bool quota_step(struct undo *undo)
            rule.is_report_only || check_quota(undo, &rule, usage);
 }
 
-static bool may_apply(const struct undo_request *request, struct slice rule_key)
+/* Returns true if the key is that of a quota whose prefix overlaps the keys to restore. */
+static bool is_overlapping_quota(const struct undo_request *request, struct slice rule_key)
 {
     const struct slice quotas = SLICE(RULE_PREFIX "quota/");
     struct slice keys = request->operation == UNDO_NAMESPACE ? request->etcd_prefix : request->key;
@@ -95,7 +103,7 @@ static void quotas_on_rules(void *ctx, const struct client_result *, void *reply
     planner->usages = arena_alloc(&undo->arena, count * sizeof(*planner->usages));
     for (size_t i = 0; i < count; i++) {
         struct slice key = pb_bytes(list->rules[i]->key);
-        if (may_apply(&undo->request, key)) {
+        if (is_overlapping_quota(&undo->request, key)) {
             struct usage *usage = &planner->usages[planner->count++];
             usage->key = slice_of(arena_dup(&undo->arena, key.data, key.len), key.len);
             usage->used.bytes = (int64_t)list->rules[i]->used_bytes;
@@ -109,6 +117,7 @@ bool undo__plan_quotas(struct undo *undo)
 {
     const struct undo_store *target = &undo->options.target;
     Etcdcpb__RulesRequest request = ETCDCPB__RULES_REQUEST__INIT;
+    /* A plan without growth cannot exceed a quota, and a single change cannot stop halfway. */
     if (!undo->has_growth || undo->plan.count == 1) {
         return undo__finish(undo);
     }

@@ -1,8 +1,16 @@
+/* Translates a time into a revision, from the timestamps that each etcd.c member records.
+ *
+ * A response lists "points" in order of time. Point i states two bounds (state/timeline.h):
+ *
+ *     at times[i]       this member had applied revisions[i]
+ *     at confirmed[i]   no member had a higher revision; 0 if the point is unverified
+ *
+ * find_in_reply() looks the time up in one member's response, and time_point_find() combines the members' results. */
 #include "programs/undo/time_point.h"
 
-/* The points of the next few seconds show a confirmation, and a clock that differs. */
+/* Points to request. Those after the time are needed to confirm its revision, and to detect clock skew. */
 #define POINTS_WANTED 16
-/* Clocks that differ by less are within the precision of the result. */
+/* A smaller clock skew between members is tolerated, because it is within the precision of the result. */
 #define SKEW_MAX_MS 1000
 
 Etcdcpb__PointsRequest time_point_request(int64_t ms)
@@ -33,13 +41,15 @@ struct timeline_point time_point_get(const Etcdcpb__PointsResponse *reply, size_
                                    .confirmed_ms = reply->confirmed[index]};
 }
 
-static struct time_point find_in(const Etcdcpb__PointsResponse *reply, int64_t ms)
+/* Finds the last point at or before `ms` in one response, and classifies how reliable its revision is. */
+static struct time_point find_in_reply(const Etcdcpb__PointsResponse *reply, int64_t ms)
 {
-    size_t at = 0;
-    while (at + 1 < reply->n_times && reply->times[at + 1] <= ms) {
-        at++;
+    size_t index = 0;
+    while (index + 1 < reply->n_times && reply->times[index + 1] <= ms) {
+        index++;
     }
-    struct time_point found = {.result = TIME_POINT_TOO_OLD, .before = time_point_get(reply, at)};
+    struct time_point found = {.result = TIME_POINT_TOO_OLD,
+                               .before = time_point_get(reply, index)};
     if (found.before.ms > ms) {
         return found;
     }
@@ -47,16 +57,18 @@ static struct time_point find_in(const Etcdcpb__PointsResponse *reply, int64_t m
         found.result = TIME_POINT_FUTURE;
         return found;
     }
-    /* Later points of the same revision confirm it for longer. */
-    while (at + 1 < reply->n_times && reply->revisions[at + 1] == found.before.revision) {
-        at++;
+    /* The revision is known if it was confirmed at or after `ms`, is still the current one, or is followed closely
+     * by the next point. Use the last point of that revision, which has the latest confirmation. */
+    while (index + 1 < reply->n_times && reply->revisions[index + 1] == found.before.revision) {
+        index++;
     }
-    struct timeline_point last = time_point_get(reply, at);
-    bool is_known = timeline_confirmed(last) >= ms || (at + 1 == reply->n_times && !reply->more);
+    struct timeline_point last = time_point_get(reply, index);
+    bool is_known = timeline_confirmed(last) >= ms || (index + 1 == reply->n_times && !reply->more);
     if (!is_known) {
-        found.after = at + 1 < reply->n_times ? time_point_get(reply, at + 1) : last;
-        is_known = at + 1 < reply->n_times && timeline_is_known(last, found.after, reply->now);
+        found.after = index + 1 < reply->n_times ? time_point_get(reply, index + 1) : last;
+        is_known = index + 1 < reply->n_times && timeline_is_known(last, found.after, reply->now);
     }
+    /* A restore of the cluster has discarded the writes of this period. */
     bool is_discarded =
         ms - TIMELINE_STEP_MS > reply->discarded_from && ms < reply->discarded_until;
     found.is_verified = found.before.confirmed_ms != 0 && last.confirmed_ms != 0;
@@ -67,15 +79,16 @@ static struct time_point find_in(const Etcdcpb__PointsResponse *reply, int64_t m
     return found;
 }
 
-/* Returns true if `a` had a revision well before `b` proved that no member had it. That
- * matters only if they also disagree about the time `ms`. */
+/* Returns true if the responses come from different clusters, or from members with skewed clocks. The clocks are
+ * skewed if `a` had applied a revision well before `b` confirmed that no member had it. Skew is ignored if both map
+ * `ms` to the same revision. */
 static bool contradicts(const Etcdcpb__PointsResponse *a, const Etcdcpb__PointsResponse *b,
                         int64_t ms)
 {
     if (a->header != NULL && b->header != NULL && a->header->cluster_id != b->header->cluster_id) {
         return true;
     }
-    if (find_in(a, ms).before.revision == find_in(b, ms).before.revision) {
+    if (find_in_reply(a, ms).before.revision == find_in_reply(b, ms).before.revision) {
         return false;
     }
     for (size_t i = 0; i < a->n_times && i < POINTS_WANTED; i++) {
@@ -88,6 +101,7 @@ static bool contradicts(const Etcdcpb__PointsResponse *a, const Etcdcpb__PointsR
     return false;
 }
 
+/* Prefers the result that is first in its enum; then the higher revision, or for TOO_OLD the longer history. */
 static bool is_better(const struct time_point *a, const struct time_point *b)
 {
     if (a->result != b->result) {
@@ -101,7 +115,8 @@ struct time_point time_point_find(const Etcdcpb__PointsResponse *const *replies,
                                   int64_t ms)
 {
     struct time_point best = {.source = count};
-    struct timeline_point newest = {0}; /* that any member had applied by then */
+    /* the point with the highest revision that any member had applied by `ms` */
+    struct timeline_point newest = {0};
     bool is_verified = false;
     for (size_t i = 0; i < count; i++) {
         if (replies[i] == NULL) {
@@ -112,7 +127,7 @@ struct time_point time_point_find(const Etcdcpb__PointsResponse *const *replies,
                 return (struct time_point){.result = TIME_POINT_CONFLICT, .source = i, .rival = j};
             }
         }
-        struct time_point found = find_in(replies[i], ms);
+        struct time_point found = find_in_reply(replies[i], ms);
         found.source = i;
         if (found.result != TIME_POINT_FUTURE && found.before.ms <= ms &&
             found.before.revision > newest.revision) {

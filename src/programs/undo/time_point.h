@@ -4,7 +4,9 @@
  * towards older revisions. The member with the highest revision is therefore the most accurate. The result
  * counts only if some member's window around the time is short (state/timeline.h).
  *
- * Threads: pure functions. */
+ * Threads: pure functions.
+ *
+ * The method returns "points": timestamps, each with the revision that the member had then. */
 #ifndef UNDO_TIME_POINT_H
 #define UNDO_TIME_POINT_H
 

@@ -1,8 +1,9 @@
+/* Asks all endpoints for their revision timestamps (the "points" of time_point.h) concurrently. The poll ends when
+ * all have responded or failed, or GRACE_NS after the responses have become sufficient. */
 #include "programs/undo/time_poll.h"
 
-/* After a response, the other endpoints get this long, so that one that is down does not cost the
- * whole timeout. A slower one is left out, which cannot make the result less exact than documented.
- * If the responses so far do not know the time, the poll waits for all endpoints. */
+/* Once the responses are sufficient, the other endpoints get this long, so that one that is down does not cost the
+ * whole timeout. Leaving out a slower one cannot make the result less exact than documented. */
 #define GRACE_NS (500 * NS_PER_MS)
 
 struct poll_call {
@@ -17,10 +18,10 @@ struct time_poll {
     struct arena arena;
     struct time_poll_result result;
     struct poll_call *calls;
-    size_t waiting;
-    int64_t time_ms; /* of the request; 0: the request is by revision */
+    size_t pending_calls; /* the number of calls in flight */
+    int64_t time_ms;      /* of the request; 0: the request is by revision */
     bool has_reply;
-    struct timer end;
+    struct timer end_timer;
     void (*done)(void *ctx);
     void *ctx;
 };
@@ -34,7 +35,7 @@ static void abort_calls(struct time_poll *poll)
 
 static void time_poll_on_end(struct timer *timer)
 {
-    struct time_poll *poll = CONTAINER_OF(timer, struct time_poll, end);
+    struct time_poll *poll = CONTAINER_OF(timer, struct time_poll, end_timer);
     abort_calls(poll);
     if (poll->has_reply) {
         poll->result.error = NULL;
@@ -43,6 +44,8 @@ static void time_poll_on_end(struct timer *timer)
     poll->done(poll->ctx);
 }
 
+/* Returns true if the responses so far decide the result. For a request by revision, one response is enough. For a
+ * request by time, they must give a verified revision, or prove a conflict or a discarded period. */
 static bool is_sufficient(const struct time_poll *poll)
 {
     const struct time_poll_result *result = &poll->result;
@@ -72,6 +75,7 @@ static void compare_clocks(struct time_poll *poll, size_t index)
     }
 }
 
+/* Stores a copy of one endpoint's response, or its error, and schedules the end of the poll. */
 static void time_poll_on_reply(void *ctx, const struct client_result *result, void *reply)
 {
     struct poll_call *call = ctx;
@@ -90,10 +94,10 @@ static void time_poll_on_reply(void *ctx, const struct client_result *result, vo
     } else {
         poll->result.error = "the server returned a malformed list of revision timestamps";
     }
-    if (--poll->waiting == 0) {
-        timer_start(poll->loop, &poll->end, 0);
-    } else if (!timer_running(&poll->end) && is_sufficient(poll)) {
-        timer_start(poll->loop, &poll->end, loop_now(poll->loop) + GRACE_NS);
+    if (--poll->pending_calls == 0) {
+        timer_start(poll->loop, &poll->end_timer, 0);
+    } else if (!timer_running(&poll->end_timer) && is_sufficient(poll)) {
+        timer_start(poll->loop, &poll->end_timer, loop_now(poll->loop) + GRACE_NS);
     }
 }
 
@@ -108,12 +112,12 @@ struct time_poll *time_poll_start(struct env *env, const struct undo_store *stor
     *poll = (struct time_poll){.env = env,
                                .started_ms = env_now_wall(env) / (int64_t)NS_PER_MS,
                                .loop = store->loop,
-                               .waiting = count,
+                               .pending_calls = count,
                                .time_ms = request->time,
                                .done = done,
                                .ctx = ctx};
     arena_init(&poll->arena);
-    timer_init(&poll->end, time_poll_on_end);
+    timer_init(&poll->end_timer, time_poll_on_end);
     result->count = count;
     result->endpoints = arena_zalloc(&poll->arena, count * sizeof(const char *));
     result->replies = arena_zalloc(&poll->arena, count * sizeof(Etcdcpb__PointsResponse *));
@@ -135,7 +139,7 @@ void time_poll_free(struct time_poll **poll)
 {
     if (*poll != NULL) {
         abort_calls(*poll);
-        timer_stop((*poll)->loop, &(*poll)->end);
+        timer_stop((*poll)->loop, &(*poll)->end_timer);
         arena_fini(&(*poll)->arena);
         mem_free(*poll);
         *poll = NULL;

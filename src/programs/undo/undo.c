@@ -1,3 +1,14 @@
+/* The driver of an undo, and the helpers that its planners share.
+ *
+ * undo_plan() runs plan_keys.c or plan_namespace.c, and then plan_quotas.c. They append changes to the spool
+ * undo->plan. undo_apply() runs apply.c, which reads that spool.
+ *
+ * Each of these files is a chain of steps, and undo->step is the current one. A step returns true to continue with
+ * undo->step, which it may have replaced. It returns false to wait for undo__resume(), or after undo__finish() or
+ * undo__fail(), which clear undo->step so that the timer calls done().
+ *
+ * The planners read keys through cursors (cursor.h), and the history through a feed (change_feed.h). With a backup
+ * there are two feeds in sequence: the backup's, then the target's. */
 #include "programs/undo/undo_priv.h"
 
 #include "base/text/gotext.h"
@@ -15,6 +26,7 @@
 
 /* ---- messages --------------------------------------------------------------------------------- */
 
+/* Formats stored bytes for a message: truncated, and quoted if they are empty or need escapes. */
 struct undo_text undo__show(struct slice bytes)
 {
     struct undo_text shown;
@@ -36,9 +48,11 @@ format_message(struct undo *undo, const char *format, va_list args)
     return arena_printf(&undo->arena, "%s", text);
 }
 
+/* Each remark has a topic, which decides whether it is a note or an omission, and whether its number is limited. */
 static const struct {
     bool is_omission;
-    const char *rest; /* describes the remarks that are not kept; NULL: all are kept */
+    /* completes "N more ..." for the remarks beyond REMARKS_PER_TOPIC; NULL: there is no limit */
+    const char *rest;
 } topics[TOPIC_COUNT] = {
     [TOPIC_NOTE] = {false, NULL},
     [TOPIC_LEASE] = {false, "keys are restored without their leases"},
@@ -71,6 +85,7 @@ void undo__remark(struct undo *undo, enum undo_topic topic, const char *format, 
     buf_append(&undo->remarks, &remark, sizeof(remark));
 }
 
+/* Adds an "N more ..." remark for each topic that has exceeded its limit. */
 static void summarize_remarks(struct undo *undo)
 {
     for (size_t topic = 0; topic < TOPIC_COUNT; topic++) {
@@ -126,6 +141,7 @@ static void stop_reading(struct undo *undo)
     undo__free_quotas(undo);
 }
 
+/* Continues with the current step or, if the work has ended, calls done(). */
 static void undo_on_timer(struct timer *timer)
 {
     struct undo *undo = CONTAINER_OF(timer, struct undo, timer);
@@ -169,6 +185,8 @@ bool undo__fail_spool(struct undo *undo, enum err err, const struct errbuf *why)
         why->text);
 }
 
+/* Gets the cursor's row, or NULL at its end. Returns false if the step must wait, or after failing the undo. The
+ * first read of the target also records its revision and cluster ID in the summary. */
 bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **out)
 {
     enum cursor_state state = cursor_peek(cursor, out);
@@ -219,8 +237,8 @@ void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
     start_feed(undo, &undo->options.source, key, is_prefix, on_change);
 }
 
-/* The target's whole history is read, not only what follows the backup: after a restore, its revisions are not the
- * backup's, but it is still the authority on what it has deleted. */
+/* After the backup's feed, starts the target's feed and returns true; otherwise returns false. The target's whole
+ * history is read, because a restored cluster numbers its revisions differently from the backup. */
 bool undo__continue_feed(struct undo *undo, struct slice key, bool is_prefix,
                          bool (*on_change)(void *undo, const Mvccpb__Event *event))
 {
@@ -232,9 +250,12 @@ bool undo__continue_feed(struct undo *undo, struct slice key, bool is_prefix,
     return true;
 }
 
-/* The time before a backup begins is not a hole, because a user who names a backup wants the period that it retains.
- * A gap in the backup always is a hole, because a target that has not compacted that period may have another
- * history. */
+/* Returns the hole: the revisions whose changes may be in neither the backup nor the target's history. It begins at
+ * the backup's first gap, or else at its end (0 without a backup). It ends at the target's compaction if that is
+ * after the backup's end, or else with the last gap.
+ *
+ * The time before the backup begins does not count, because the user asked for the period that it retains. A gap
+ * counts even if the target has not compacted it, because the target may have a different history. */
 struct undo_hole undo__hole(const struct undo *undo)
 {
     const struct undo_options *options = &undo->options;
@@ -289,7 +310,7 @@ int64_t undo__stored_size(const struct kv_row *row)
 struct undo_change undo__change(const struct undo *undo, const struct kv_row *old,
                                 const struct kv_row *current)
 {
-    /* As the server estimates it (api/limits/quotas.c), an overwritten key keeps its metadata. */
+    /* Estimate the growth as the server does (api/limits/quotas.c): an overwritten key keeps its metadata. */
     int64_t next = undo->summary.target_revision + 1;
     struct kv_row written = {
         .key = old->key, .create_revision = next, .mod_revision = next, .version = 1};
@@ -314,6 +335,7 @@ void undo__count(struct undo_counts *counts, enum undo_action action)
     counts->deleted += action == UNDO_DELETE;
 }
 
+/* Appends a change to the plan, counts it, and remembers the largest Put for apply.c. Returns false on failure. */
 bool undo__add(struct undo *undo, const struct undo_change *change)
 {
     struct errbuf why;
@@ -374,7 +396,7 @@ static struct slice copy_of(struct arena *arena, struct slice bytes)
     return slice_of(arena_dup(arena, bytes.data, bytes.len), bytes.len);
 }
 
-/* The API server joins the flag to "/" as a path, which adds and removes slashes. */
+/* Normalizes the flag to one slash before and after each component, as the API server does. */
 struct slice undo_etcd_prefix(struct arena *arena, struct slice flag)
 {
     struct buf prefix = {0};
@@ -434,7 +456,7 @@ void undo_free(struct undo **undo)
     *undo = NULL;
 }
 
-static void start(struct undo *undo, undo_step_fn *step, undo_done_fn *done, void *ctx)
+static void start_work(struct undo *undo, undo_step_fn *step, undo_done_fn *done, void *ctx)
 {
     ASSERT(undo->step == NULL);
     ASSERT(undo->error == NULL);
@@ -446,8 +468,8 @@ static void start(struct undo *undo, undo_step_fn *step, undo_done_fn *done, voi
 
 void undo_plan(struct undo *undo, undo_done_fn *done, void *ctx)
 {
-    start(undo, is_for_namespace(&undo->request) ? undo__plan_namespace : undo__plan_keys, done,
-          ctx);
+    start_work(undo, is_for_namespace(&undo->request) ? undo__plan_namespace : undo__plan_keys,
+               done, ctx);
 }
 
 void undo_omit(struct undo *undo, const char *text)
@@ -464,7 +486,7 @@ void undo_apply(struct undo *undo, undo_done_fn *done, void *ctx)
 {
     ASSERT(undo->applier == NULL);
     undo->outcome.pending = undo_counts_total(&undo->summary.planned);
-    start(undo, undo__apply, done, ctx);
+    start_work(undo, undo__apply, done, ctx);
 }
 
 void undo_interrupt(struct undo *undo)

@@ -1,13 +1,14 @@
-/* Plans and applies `undelete` and `revert`, for etcdctl and the web UI.
+/* Plans and applies `undelete` and `revert`, for etcdctl and the web UI. A `struct undo` is one such operation.
  *
- * Planning only reads. It compares the old values in the source, which is the cluster's history or a
- * backup, with the target cluster at one revision, and records the changes with their values. The
- * plan therefore survives a compaction. Applying first has the server check permissions,
- * and then writes transactions in which each key is guarded by the revision that the plan saw. A
- * plan that fits into one transaction is atomic; a namespace's plan never is.
+ * Planning only reads. It compares the old values in the source, which is the cluster's history or a backup, with
+ * the target cluster at one revision, and records the changes with their values in a spool (a list that overflows
+ * into a temporary file). The plan therefore survives a compaction. Applying first has the server check permissions,
+ * and then writes transactions in which each key has a guard: a comparison with the mod_revision that the plan saw.
+ * A plan that fits into one transaction is atomic; a namespace's plan never is.
  *
- * The undo reports notes, which are harmless, and omissions, with which the result is incomplete or may be wrong. It
- * writes nothing if it knows of an omission that the request does not accept.
+ * Messages for the user are called remarks. A remark is a note, which is harmless, or an omission, which means that
+ * the result is incomplete or may be wrong. After an omission nothing is written, unless the request has
+ * accepts_partial.
  *
  *     undo = undo_new(&options, &request);
  *     undo_plan(undo, done, ctx);      then undo_error(), undo_summary(), undo_visit()
@@ -49,10 +50,10 @@ struct undo_request {
     /* A lease marks a key as owned by a running process, such as the holder of a lock. Unless this
      * is set, a key is skipped if its lease is not the one that it had in the restored state. */
     bool includes_leased;
-    bool accepts_partial;
+    bool accepts_partial; /* Apply the plan even if it has omissions. */
 };
 
-/* Advice names the controls of the front end that shows it. */
+/* Phrases for advice in messages, which name the flags of etcdctl or the controls of the web UI. */
 struct undo_wording {
     const char *use_backup;
     const char *use_namespace;
@@ -83,7 +84,8 @@ struct undo_change {
     int64_t current_revision; /* the mod_revision of the key in the target; 0: it is absent */
     int64_t growth;           /* the bytes that it adds to the usage of a quota */
     bool loses_lease;
-    uint8_t stage; /* A transaction has changes of one stage only. */
+    /* the write order in a namespace (object_graph.h); a transaction never mixes stages */
+    uint8_t stage;
 };
 
 struct undo_counts {

@@ -1,8 +1,8 @@
 /* Shared inside src/programs/undo.
  *
- * The work is a chain of steps. A step returns true to have undo->step called next, which it may
- * have replaced, and false when it waits or has ended the work. A waiting step is called again
- * from its beginning, so it changes nothing before its last undo__peek(). */
+ * The work is a chain of steps, which undo__resume() runs. A step returns true to have undo->step called next, which
+ * it may have replaced, and false when it waits or has ended the work. A waiting step is called again from its
+ * beginning, so it changes nothing before its last undo__peek(). */
 #ifndef UNDO_UNDO_PRIV_H
 #define UNDO_UNDO_PRIV_H
 
@@ -54,12 +54,13 @@ struct undo {
     struct cursor current; /* reads the target */
     struct change_feed *feed;
     bool is_feed_over;
-    int64_t backup_end; /* known once the feed has moved on from a backup to the target */
+    /* the backup's last revision; 0 until the feed has moved on from a backup to the target */
+    int64_t backup_end;
     struct spool plan;
     /* The offsets of the plan's largest Put. */
     uint64_t largest_start;
     uint64_t largest_end;
-    bool has_growth;
+    bool has_growth; /* Some Put of the plan increases the usage of a quota. */
     struct buf scratch;
     struct undo_summary summary;
     struct undo_outcome outcome;
