@@ -1,7 +1,10 @@
 /* Parses the subset of CBOR (RFC 8949) in which Kubernetes can store custom resources.
  *
  * Kubernetes writes definite lengths, encodes strings as byte strings, and marks real bytes with
- * tag 22 ("convert to base64"). Anything outside that subset fails the parse. */
+ * tag 22 ("convert to base64"). Anything outside that subset fails the parse.
+ *
+ * An item begins with a byte of three bits of major type and five bits of "info". Info below 24 is itself the item's
+ * argument (a value, length or tag). 24 to 27 mean that the argument follows in 1, 2, 4 or 8 bytes. */
 #include "programs/decode/tree.h"
 
 #include "base/text/gotext.h"
@@ -31,6 +34,7 @@ enum {
 };
 enum { CBOR_TAG_BASE64 = 22, CBOR_TAG_SELF_DESCRIBED = 55799 };
 
+/* Decodes an IEEE 754 number. A half has 1 sign bit, 5 exponent bits and 10 fraction bits. */
 static double float_of(unsigned width, uint64_t bits)
 {
     if (width == CBOR_HALF) {
@@ -52,6 +56,7 @@ static double float_of(unsigned width, uint64_t bits)
     return number;
 }
 
+/* Reads false, true, null or a finite float. Returns NULL for anything else. */
 static struct node *read_simple(struct tree *tree, unsigned info, uint64_t argument)
 {
     static const char *const words[] = {"false", "true", "null"};

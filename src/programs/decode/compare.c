@@ -1,3 +1,4 @@
+/* Decodes both values, diffs the texts by line, and adds a note for any difference that the lines do not show. */
 #include "programs/decode/compare.h"
 
 #include "programs/decode/decode_priv.h"
@@ -22,7 +23,7 @@ static bool lacks_final_newline(const struct document *document)
 
 /* Treats JSON as plain text if the other value is text. Indenting it would hide what the two have in common, such as
  * the same JSON with a typo. */
-static void match_text(struct document *document, const struct document *other)
+static void keep_json_as_text(struct document *document, const struct document *other)
 {
     if (document->result.kind == DECODE_JSON && other->result.kind == DECODE_TEXT) {
         document->result.kind = DECODE_TEXT;
@@ -65,8 +66,8 @@ void comparison_init(struct comparison *comparison, struct slice key, struct sli
         decode__parse(&before, key, old, decoding);
         decode__parse(&after, key, new, decoding);
     }
-    match_text(&before, &after);
-    match_text(&after, &before);
+    keep_json_as_text(&before, &after);
+    keep_json_as_text(&after, &before);
     if (before.root != NULL && after.root != NULL) {
         secrets_mark_changes(before.root, after.root);
     }

@@ -1,4 +1,8 @@
-/* Recognizes the kind of a value, and writes the kinds that have no tree. */
+/* Decodes a value in two steps. decode__parse() recognizes its kind, parses structured formats into a tree (tree.h),
+ * and masks Secrets in it. decode__write() prints the tree as YAML, or the value as indented JSON, text or a hex
+ * dump.
+ *
+ * A writer's parameter `end` is the length of `out` beyond which it may stop, because the text will be truncated. */
 #include "programs/decode/decode_priv.h"
 
 #include "base/text/gotext.h"
@@ -21,7 +25,7 @@ void decode__parse_raw(struct document *document, struct slice value)
     arena_init(&document->tree.arena);
 }
 
-static bool is_object(const struct node *root)
+static bool is_kubernetes_object(const struct node *root)
 {
     return tree_get_string(root, "apiVersion").len > 0 && tree_get_string(root, "kind").len > 0;
 }
@@ -29,7 +33,7 @@ static bool is_object(const struct node *root)
 static bool is_secret(struct slice key, const struct node *root)
 {
     return secrets_is_key(key) ||
-           (is_object(root) && slice_eq_str(tree_get_string(root, "kind"), "Secret"));
+           (is_kubernetes_object(root) && slice_eq_str(tree_get_string(root, "kind"), "Secret"));
 }
 
 /* Sets the root, the kind and the comment if the value has one of Kubernetes' encodings. */
@@ -55,7 +59,8 @@ static void parse_tree(struct document *document)
                (text.data[0] == '{' || text.data[0] == '[')) {
         document->root = tree_from_json(tree, value, 0);
         if (document->root != NULL) {
-            document->result.kind = is_object(document->root) ? DECODE_KUBERNETES : DECODE_JSON;
+            document->result.kind =
+                is_kubernetes_object(document->root) ? DECODE_KUBERNETES : DECODE_JSON;
         }
         return;
     }
@@ -80,7 +85,7 @@ void decode__parse(struct document *document, struct slice key, struct slice val
     if (options.show_secrets || value.len == 0) {
         return;
     }
-    /* In a malformed Secret, the contents may have moved into any field. */
+    /* Mask a possible Secret as a whole unless it was parsed cleanly, because its contents may be in any field. */
     struct node *root = document->root;
     bool is_parsed = root != NULL && !document->tree.is_malformed &&
                      (root->type == NODE_MAP || !secrets_is_key(key));
@@ -92,6 +97,7 @@ void decode__parse(struct document *document, struct slice key, struct slice val
     } else if (root != NULL) {
         result->is_masked = secrets_mask(root, is_secret(key, root));
     }
+    /* Only the YAML writer prints masks, so masked JSON is printed as YAML too. */
     if (result->is_masked && result->kind != DECODE_PROTOBUF) {
         result->kind = DECODE_KUBERNETES;
     }
@@ -120,7 +126,8 @@ static struct slice take_label(struct slice *text)
     return SLICE("unknown");
 }
 
-/* The prefix is k8s:enc:PROVIDER:VERSION:NAME:, where NAME is that of the key or the KMS plugin. */
+/* Describes an encrypted value from its prefix, k8s:enc:PROVIDER:VERSION:NAME:, where NAME is that of the key or the
+ * KMS plugin. */
 static void write_encrypted(struct slice value, struct buf *out)
 {
     struct slice rest = slice_skip(value, ENCRYPTED_MAGIC.len);
@@ -136,20 +143,20 @@ static void write_encrypted(struct slice value, struct buf *out)
 /* The format is that of `hexdump -C`. */
 static void write_hex(struct slice value, size_t end, struct buf *out)
 {
-    for (size_t at = 0; at < value.len && out->len <= end; at += HEX_LINE_BYTES) {
-        size_t count = MIN(value.len - at, HEX_LINE_BYTES);
-        buf_printf(out, "%08zx", at);
+    for (size_t offset = 0; offset < value.len && out->len <= end; offset += HEX_LINE_BYTES) {
+        size_t count = MIN(value.len - offset, HEX_LINE_BYTES);
+        buf_printf(out, "%08zx", offset);
         for (size_t i = 0; i < HEX_LINE_BYTES; i++) {
             buf_append_str(out, i % 8 == 0 ? "  " : " ");
             if (i < count) {
-                buf_append_hex(out, slice_of(value.data + at + i, 1));
+                buf_append_hex(out, slice_of(value.data + offset + i, 1));
             } else {
                 buf_append_str(out, "  ");
             }
         }
         buf_append_str(out, "  |");
         for (size_t i = 0; i < count; i++) {
-            uint8_t c = value.data[at + i];
+            uint8_t c = value.data[offset + i];
             buf_append_byte(out, c >= ' ' && c <= '~' ? c : '.');
         }
         buf_append_str(out, "|\n");
@@ -172,7 +179,7 @@ void decode__write(struct document *document, struct buf *out)
         break;
     case DECODE_KUBERNETES:
     case DECODE_PROTOBUF:
-        tree_write_yaml(document->root, document->with_originals, end, out);
+        tree_write_yaml(document->root, document->with_raw_text, end, out);
         break;
     case DECODE_ENCRYPTED:
         write_encrypted(document->value, out);
@@ -181,6 +188,7 @@ void decode__write(struct document *document, struct buf *out)
         write_hex(document->value, end, out);
         break;
     }
+    /* Truncate at the last complete line. */
     if (out->len > end) {
         out->len = end;
         while (out->len > start && out->data[out->len - 1] != '\n') {
@@ -196,8 +204,8 @@ struct decode_result decode_value(struct slice key, struct slice value,
 {
     struct document document;
     decode__parse(&document, key, value, options);
-    document.with_originals = options.with_originals;
-    if (options.with_originals && options.show_secrets && document.root != NULL) {
+    document.with_raw_text = options.with_raw_text;
+    if (options.with_raw_text && options.show_secrets && document.root != NULL) {
         secrets_mark_data(document.root, is_secret(key, document.root));
     }
     decode__write(&document, out);

@@ -28,14 +28,15 @@ enum decode_kind {
     DECODE_BINARY,     /* anything else: a hex dump */
 };
 
-/* The first byte of a line of `with_originals`. YAML never has these. */
-enum decode_marker { DECODE_ORIGINAL = 1, DECODE_SECRET_DATA, DECODE_NAME };
+/* The first byte of each extra line that `with_raw_text` adds: raw text, raw text of a Secret's data, or the name of
+ * the field. YAML never contains these bytes. */
+enum decode_marker { DECODE_RAW_TEXT = 1, DECODE_SECRET_DATA, DECODE_NAME };
 
 struct decode_options {
     bool show_secrets; /* Do not mask the contents of Kubernetes Secrets. */
     /* For searches: follow each YAML line that hides text in escapes or base64 with the name of its field and the
      * lines of that text, each after a `decode_marker`. These lines may contain any bytes. */
-    bool with_originals;
+    bool with_raw_text;
 };
 
 struct decode_result {

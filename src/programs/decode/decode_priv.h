@@ -11,7 +11,7 @@ struct document {
     const char *comment; /* the first line of the text, without "# "; may be NULL */
     struct tree tree;
     struct node *root; /* NULL unless the text is YAML */
-    bool with_originals;
+    bool with_raw_text;
 };
 
 /* Both functions initialize the document. The second treats the value as text or binary only. */

@@ -58,44 +58,47 @@ static void start_line(size_t depth, struct buf *out)
     memset(buf_extend(out, 2 * depth), ' ', 2 * depth);
 }
 
-/* Copies the string at the start of `text`, with its quotes, and returns its length there. */
+/* Copies the string at the start of `text`, with its quotes and with control characters escaped. Returns its length
+ * in `text`. */
 static size_t copy_string(struct slice text, size_t end, struct buf *out)
 {
-    size_t at = 1;
+    size_t offset = 1;
     buf_append_byte(out, '"');
-    while (text.data[at] != '"' && out->len <= end) {
+    while (text.data[offset] != '"' && out->len <= end) {
         uint32_t rune = 0;
-        size_t len = utf8_decode(slice_skip(text, at), &rune);
+        size_t len = utf8_decode(slice_skip(text, offset), &rune);
+        /* A backslash is copied together with the character that it escapes. */
         len += rune == '\\';
         if (decode_is_control(rune)) {
             buf_printf(out, "\\u%04x", rune);
         } else {
-            buf_append(out, text.data + at, len);
+            buf_append(out, text.data + offset, len);
         }
-        at += len;
+        offset += len;
     }
     buf_append_byte(out, '"');
-    return at + 1;
+    return offset + 1;
 }
 
 void decode__indent_json(struct slice text, size_t end, struct buf *out)
 {
     size_t depth = 0;
-    bool is_opened = false; /* The previous token is an opening bracket. */
-    for (size_t at = 0; at < text.len && out->len <= end; at++) {
-        uint8_t c = text.data[at];
+    bool follows_opening = false; /* The previous token is an opening bracket. */
+    for (size_t offset = 0; offset < text.len && out->len <= end; offset++) {
+        uint8_t c = text.data[offset];
         bool is_closing = c == '}' || c == ']';
         if (c <= ' ') {
             continue;
         }
         depth -= is_closing;
-        if (is_opened != is_closing) {
+        /* Break the line after an opening bracket and before a closing one, but keep "{}" and "[]" together. */
+        if (follows_opening != is_closing) {
             start_line(depth, out);
         }
-        is_opened = c == '{' || c == '[';
-        depth += is_opened;
+        follows_opening = c == '{' || c == '[';
+        depth += follows_opening;
         if (c == '"') {
-            at += copy_string(slice_skip(text, at), end, out) - 1;
+            offset += copy_string(slice_skip(text, offset), end, out) - 1;
             continue;
         }
         buf_append_byte(out, c);

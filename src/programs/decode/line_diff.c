@@ -1,9 +1,16 @@
-/* Implements Myers' algorithm in linear space ("An O(ND) Difference Algorithm and Its Variations",
- * section 4b): search from both ends of a region until the paths meet, and split the region there.
+/* Implements Myers' diff algorithm in linear space ("An O(ND) Difference Algorithm and Its Variations", section 4b).
  *
- * Lines are first replaced by numbers, and those that occur in only one text are set aside as changed,
- * which makes most real inputs trivial. Two bounds limit the rest. A search that takes too many edits
- * splits at its furthest point. When the total cost is spent, the remaining regions count as changed. */
+ * A diff is a path through a grid, in which x counts old lines and y new ones. A step right removes a line, and a
+ * step down adds one; each is an "edit". A step along a diagonal, k = x - y, passes an equal line for free.
+ *
+ * 1. Lines are replaced by numbers. Those that occur in only one text are marked as changed and left out of the
+ *    grid, which makes most real inputs trivial.
+ * 2. compare_region() searches from both corners of a region, one edit per round, until the paths meet. It splits
+ *    the region there, and repeats for both parts.
+ * 3. collect_runs() groups the lines into removed, added and equal runs.
+ *
+ * Two bounds limit step 2. A search that exceeds SEARCH_EDITS_MAX splits at its furthest point. Once COST_MAX is
+ * spent, the remaining regions count as changed. */
 #include "programs/decode/line_diff.h"
 
 #include "base/mem.h"
@@ -43,8 +50,8 @@ struct region {
 struct frontier {
     const uint32_t *old; /* the first id in this direction */
     const uint32_t *new;
-    ptrdiff_t step;
-    int32_t edits; /* the last completed round, or -1 */
+    ptrdiff_t step; /* 1 forward, -1 backward */
+    int32_t edits;  /* the last completed round, or -1 */
     /* The furthest x on diagonal k = x - y is at index k + SEARCH_EDITS_MAX. */
     int32_t reach[2 * SEARCH_EDITS_MAX + 1];
 };
@@ -80,7 +87,8 @@ static int compare_lines(const void *a, const void *b)
     return slice_cmp((*(struct line *const *)a)->text, (*(struct line *const *)b)->text);
 }
 
-/* Sorting groups equal lines. Unlike a hash table, it has no input that makes it quadratic. */
+/* Gives equal lines the same id, and marks lines that occur in only one text as changed. It groups by sorting,
+ * because no input makes that quadratic, unlike a hash table. */
 static void number_lines(struct side *old, struct side *new)
 {
     size_t count = old->count + new->count;
@@ -117,6 +125,8 @@ static void select_shared(struct side *side)
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
+/* Returns the furthest x on diagonal k after the last round, or UNREACHED. A round reaches only every other
+ * diagonal, those with the parity of its number of edits. */
 static int32_t reach_of(const struct frontier *frontier, int32_t k)
 {
     bool is_current = abs(k) <= frontier->edits && (k + frontier->edits) % 2 == 0;
@@ -128,6 +138,8 @@ static void advance(struct frontier *frontier, int32_t width, int32_t height, ui
 {
     int32_t edits = frontier->edits + 1;
     for (int32_t k = -edits; k <= edits; k += 2) {
+        /* Enter diagonal k by a removal from k - 1 or an addition from k + 1, whichever gets further within the
+         * region. */
         int32_t left = reach_of(frontier, k - 1);
         int32_t above = reach_of(frontier, k + 1);
         int32_t x = edits == 0 ? 0 : left != UNREACHED && left < width ? left + 1 : UNREACHED;
@@ -154,9 +166,9 @@ static bool find_overlap(const struct search *search, int32_t width, int32_t hei
     }
     /* Among equally short scripts, the highest diagonal is the one that removes before it adds. */
     for (int32_t k = edits; k >= -edits; k -= 2) {
-        int32_t ahead = reach_of(&search->forward, k);
-        int32_t behind = reach_of(&search->backward, width - height - k);
-        if (ahead != UNREACHED && behind != UNREACHED && ahead + behind >= width) {
+        int32_t forward_x = reach_of(&search->forward, k);
+        int32_t backward_x = reach_of(&search->backward, width - height - k);
+        if (forward_x != UNREACHED && backward_x != UNREACHED && forward_x + backward_x >= width) {
             *k_out = k;
             return true;
         }
@@ -164,6 +176,7 @@ static bool find_overlap(const struct search *search, int32_t width, int32_t hei
     return false;
 }
 
+/* Returns the diagonal on which a path has got furthest, measured as x + y = 2x - k. */
 static int32_t furthest_diagonal(const struct frontier *frontier)
 {
     int32_t best = 0;
@@ -213,7 +226,8 @@ static void mark_changed(struct side *side, int32_t first, int32_t end)
     }
 }
 
-/* Only the first half is recursive. It has at most half of the edits, so the depth is logarithmic. */
+/* Marks the changed lines of a region. It recurses only into the first part, which has at most half of the edits, so
+ * the depth is logarithmic. */
 static void compare_region(struct search *search, struct region region)
 {
     const uint32_t *old = search->old.ids;
@@ -248,7 +262,7 @@ static void add_run(struct buf *runs, enum line_op op, const struct line *first,
     if (count > 0) {
         struct slice last = first[count - 1].text;
         size_t len = (size_t)(last.data - first->text.data) + last.len;
-        /* An empty line always has a newline, without which slice_split() would not yield it. */
+        /* If the last line is empty, include its newline, without which slice_split() would not yield it. */
         struct line_run run = {op, count, slice_of(first->text.data, len + (last.len == 0))};
         buf_append(runs, &run, sizeof(run));
     }

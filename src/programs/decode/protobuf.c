@@ -3,7 +3,9 @@
  * A value is "k8s\0" and a runtime.Unknown: 1 {1 apiVersion, 2 kind}, 2 the object,
  * 3 contentEncoding, 4 contentType. Go writes every field that is not a pointer, even if it is zero,
  * so the schema specifies which zeros JSON omits. Bytes that do not fit the schema are never dropped:
- * they appear under their field number. */
+ * they appear under their field number.
+ *
+ * The schema (schema.h) describes the fields of the built-in kinds; a `spec` is its entry for one field. */
 #include "programs/decode/tree.h"
 
 #include "base/text/gotext.h"
@@ -14,39 +16,41 @@
 
 #define NS_PER_SECOND 1000000000
 
-struct cursor {
+/* An iterator over the fields of a message. */
+struct iter {
     struct slice rest; /* After the last field, this is empty unless the message is malformed. */
     struct pbwire_field field;
 };
 
-/* Kubernetes has no groups, and pbwire_next() would skip their contents, so they are malformed. */
-static bool next_field(struct cursor *cursor)
+/* Moves to the next field. Returns false at the end, or at malformed input. The low three bits of a tag are its wire
+ * type. A group counts as malformed: Kubernetes has none, and pbwire_next() would skip its contents. */
+static bool next_field(struct iter *iter)
 {
-    struct pbwire_iter fields = pbwire_iter_init(cursor->rest);
-    if (cursor->rest.len == 0 || (cursor->rest.data[0] & 7) == PBWIRE_GROUP_START ||
-        !pbwire_next(&fields, &cursor->field)) {
+    struct pbwire_iter fields = pbwire_iter_init(iter->rest);
+    if (iter->rest.len == 0 || (iter->rest.data[0] & 7) == PBWIRE_GROUP_START ||
+        !pbwire_next(&fields, &iter->field)) {
         return false;
     }
-    cursor->rest = slice_of(fields.next, (size_t)(fields.end - fields.next));
+    iter->rest = slice_of(fields.next, (size_t)(fields.end - fields.next));
     return true;
 }
 
 /* Reads a small message whose field N has the wire type layout[N - 1]: 'v' for a varint and 'b' for
  * bytes. Absent fields are zero. Returns false if the message has anything else. */
-static bool read_layout(struct slice message, const char *layout, struct pbwire_field *out)
+static bool read_fixed_message(struct slice message, const char *layout, struct pbwire_field *out)
 {
     size_t count = strlen(layout);
-    struct cursor cursor = {.rest = message};
+    struct iter iter = {.rest = message};
     memset(out, 0, count * sizeof(*out));
-    while (next_field(&cursor)) {
-        size_t index = cursor.field.number - 1;
+    while (next_field(&iter)) {
+        size_t index = iter.field.number - 1;
         if (index >= count ||
-            cursor.field.type != (layout[index] == 'v' ? PBWIRE_VARINT : PBWIRE_BYTES)) {
+            iter.field.type != (layout[index] == 'v' ? PBWIRE_VARINT : PBWIRE_BYTES)) {
             return false;
         }
-        out[index] = cursor.field;
+        out[index] = iter.field;
     }
-    return cursor.rest.len == 0;
+    return iter.rest.len == 0;
 }
 
 static struct node *null_node(struct tree *tree)
@@ -58,10 +62,10 @@ static struct node *null_node(struct tree *tree)
 
 static bool is_message(struct slice bytes)
 {
-    struct cursor cursor = {.rest = bytes};
-    while (next_field(&cursor)) {
+    struct iter iter = {.rest = bytes};
+    while (next_field(&iter)) {
     }
-    return cursor.rest.len == 0;
+    return iter.rest.len == 0;
 }
 
 static bool has_control_byte(struct slice bytes)
@@ -77,8 +81,9 @@ static bool has_control_byte(struct slice bytes)
 static void add_unknown(struct tree *tree, struct node *map, const char *prefix,
                         const struct pbwire_field *field, unsigned depth);
 
-/* The wire does not distinguish strings from messages. The tags of fields 1 to 3 and most lengths
- * are control characters, so text without any is taken for a string. */
+/* Parses a field without a schema as a string, a nested message or binary data, which the wire format does not
+ * distinguish. Text without control characters is taken for a string, because in a message the tags of fields 1 to 3
+ * and most lengths would be such characters. */
 static struct node *guess_bytes(struct tree *tree, struct slice bytes, unsigned depth)
 {
     bool is_text = utf8_valid(bytes);
@@ -87,9 +92,9 @@ static struct node *guess_bytes(struct tree *tree, struct slice bytes, unsigned 
         return tree_node(tree, is_text ? NODE_STRING : NODE_BINARY, bytes);
     }
     struct node *map = tree_node(tree, NODE_MAP, SLICE_EMPTY);
-    struct cursor cursor = {.rest = bytes};
-    while (tree_has_capacity(tree, depth) && next_field(&cursor)) {
-        add_unknown(tree, map, "", &cursor.field, depth + 1);
+    struct iter iter = {.rest = bytes};
+    while (tree_has_capacity(tree, depth) && next_field(&iter)) {
+        add_unknown(tree, map, "", &iter.field, depth + 1);
     }
     tree_finish_map(tree, map);
     return map;
@@ -106,7 +111,7 @@ static void add_unknown(struct tree *tree, struct node *map, const char *prefix,
 
 /* ---- messages with their own JSON form ------------------------------------------------------- */
 
-/* Takes the text. */
+/* Makes a string node from `text`, and frees the buffer. */
 static struct node *string_node(struct tree *tree, struct buf *text)
 {
     struct node *node = tree_node(tree, NODE_STRING, tree_copy(tree, buf_slice(text)));
@@ -121,7 +126,7 @@ static struct node *read_time(struct tree *tree, struct slice message, bool has_
     if (message.len == 0) {
         return null_node(tree);
     }
-    if (!read_layout(message, "vv", parts) || parts[1].value >= NS_PER_SECOND ||
+    if (!read_fixed_message(message, "vv", parts) || parts[1].value >= NS_PER_SECOND ||
         (int64_t)parts[0].value < GO_SECONDS_MIN || (int64_t)parts[0].value > GO_SECONDS_MAX) {
         return NULL;
     }
@@ -137,27 +142,29 @@ static struct node *read_duration(struct tree *tree, struct slice message)
 {
     struct pbwire_field ns;
     struct buf text = {0};
-    if (!read_layout(message, "v", &ns)) {
+    if (!read_fixed_message(message, "v", &ns)) {
         return NULL;
     }
     go_format_duration((int64_t)ns.value, &text);
     return string_node(tree, &text);
 }
 
+/* Reads an IntOrString: 1 the type (0 for an integer), 2 the integer, 3 the string. */
 static struct node *read_int_or_string(struct tree *tree, struct slice message)
 {
     struct pbwire_field parts[3];
-    if (!read_layout(message, "vvb", parts) || parts[0].value > 1) {
+    if (!read_fixed_message(message, "vvb", parts) || parts[0].value > 1) {
         return NULL;
     }
     return parts[0].value == 0 ? tree_integer(tree, (int32_t)parts[1].value)
                                : tree_node(tree, NODE_STRING, parts[2].bytes);
 }
 
+/* Reads a FieldsV1 or RawExtension, whose only field contains JSON or CBOR. */
 static struct node *read_embedded(struct tree *tree, struct slice message, unsigned depth)
 {
     struct pbwire_field raw;
-    if (!read_layout(message, "b", &raw)) {
+    if (!read_fixed_message(message, "b", &raw)) {
         return NULL;
     }
     if (raw.bytes.len == 0) {
@@ -172,6 +179,8 @@ static struct node *read_embedded(struct tree *tree, struct slice message, unsig
 static void read_fields(struct tree *tree, struct node *map, const char *prefix,
                         const struct schema_message *schema, struct slice message, unsigned depth);
 
+/* Reads a message as a map. One that only wraps a list (SCHEMA_UNWRAP) becomes that list, unless it has unknown
+ * fields. */
 static struct node *read_message(struct tree *tree, const struct schema_message *schema,
                                  struct slice message, unsigned depth)
 {
@@ -219,8 +228,9 @@ static struct node *read_value(struct tree *tree, const struct schema_field *spe
     case SCHEMA_DURATION:
         return read_duration(tree, field->bytes);
     case SCHEMA_QUANTITY:
-        return read_layout(field->bytes, "b", &text) ? tree_node(tree, NODE_STRING, text.bytes)
-                                                     : NULL;
+        return read_fixed_message(field->bytes, "b", &text)
+                   ? tree_node(tree, NODE_STRING, text.bytes)
+                   : NULL;
     case SCHEMA_INTORSTRING:
         return read_int_or_string(tree, field->bytes);
     case SCHEMA_JSON:
@@ -235,9 +245,10 @@ static struct node *read_map_entry(struct tree *tree, const struct schema_field 
 {
     struct pbwire_field parts[2];
     if (field->type != PBWIRE_BYTES ||
-        !read_layout(field->bytes, is_varint(spec) ? "bv" : "bb", parts)) {
+        !read_fixed_message(field->bytes, is_varint(spec) ? "bv" : "bb", parts)) {
         return NULL;
     }
+    /* An absent value is the zero value of its type. */
     if (parts[1].number == 0) {
         parts[1].type = is_varint(spec) ? PBWIRE_VARINT : PBWIRE_BYTES;
     }
@@ -248,7 +259,7 @@ static struct node *read_map_entry(struct tree *tree, const struct schema_field 
 /* Adds one occurrence of a field to `map`. *slot is the node of its earlier occurrences, or NULL.
  * Returns false if the field does not have the type of `spec`. */
 static bool add_known(struct tree *tree, struct node *map, const struct schema_field *spec,
-                      const struct pbwire_field *field, unsigned depth, struct node **slot)
+                      const struct pbwire_field *field, unsigned depth, struct node **field_node)
 {
     struct slice name = slice_str(schema_names + spec->name);
     struct slice key = SLICE_EMPTY;
@@ -259,11 +270,11 @@ static bool add_known(struct tree *tree, struct node *map, const struct schema_f
         return false;
     }
     if (is_map || (spec->flags & SCHEMA_REPEATED) != 0) {
-        if (*slot == NULL) {
-            *slot = tree_node(tree, is_map ? NODE_MAP : NODE_LIST, SLICE_EMPTY);
-            tree_append(map, name, *slot);
+        if (*field_node == NULL) {
+            *field_node = tree_node(tree, is_map ? NODE_MAP : NODE_LIST, SLICE_EMPTY);
+            tree_append(map, name, *field_node);
         }
-        tree_append(*slot, key, node);
+        tree_append(*field_node, key, node);
         return true;
     }
     if ((spec->flags & SCHEMA_OMIT_ZERO) != 0 &&
@@ -271,19 +282,20 @@ static bool add_known(struct tree *tree, struct node *map, const struct schema_f
         node->type = NODE_ABSENT;
     }
     tree_append(map, name, node);
-    *slot = node;
+    *field_node = node;
     return true;
 }
 
-/* Unknown fields of an inlined message get a `prefix`, because its parent has the same numbers. */
+/* Adds the message's fields to `map`. The numbers of unknown fields get `prefix`, which is not empty in an inlined
+ * message, because its parent uses the same numbers. */
 static void read_fields(struct tree *tree, struct node *map, const char *prefix,
                         const struct schema_message *schema, struct slice message, unsigned depth)
 {
     const struct schema_field *specs = &schema_fields[schema->first];
-    struct node *slots[SCHEMA_FIELDS_MAX] = {0};
-    struct cursor cursor = {.rest = message};
-    const struct pbwire_field *field = &cursor.field;
-    while (tree_has_capacity(tree, depth) && next_field(&cursor)) {
+    struct node *field_nodes[SCHEMA_FIELDS_MAX] = {0};
+    struct iter iter = {.rest = message};
+    const struct pbwire_field *field = &iter.field;
+    while (tree_has_capacity(tree, depth) && next_field(&iter)) {
         size_t i = 0;
         while (i < schema->count && specs[i].number != field->number) {
             i++;
@@ -294,21 +306,21 @@ static void read_fields(struct tree *tree, struct node *map, const char *prefix,
             read_fields(tree, map, arena_printf(&tree->arena, "%s%u.", prefix, field->number),
                         &schema_messages[specs[i].message], field->bytes, depth + 1);
         } else if (i == schema->count ||
-                   !add_known(tree, map, &specs[i], field, depth, &slots[i])) {
+                   !add_known(tree, map, &specs[i], field, depth, &field_nodes[i])) {
             tree->is_malformed = tree->is_malformed || i < schema->count;
             add_unknown(tree, map, prefix, field, depth + 1);
         }
     }
-    if (cursor.rest.len > 0) {
-        struct node *rest = tree_node(tree, NODE_BINARY, cursor.rest);
+    if (iter.rest.len > 0) {
+        struct node *rest = tree_node(tree, NODE_BINARY, iter.rest);
         rest->is_unknown = true;
         tree_append(map, SLICE("(malformed)"), rest);
         tree->is_malformed = true;
     }
     for (size_t i = 0; i < schema->count; i++) {
-        if (slots[i] != NULL && (specs[i].flags & SCHEMA_MAP) != 0) {
-            tree_finish_map(tree, slots[i]);
-        } else if (slots[i] == NULL && (specs[i].flags & SCHEMA_NULL_IF_ABSENT) != 0) {
+        if (field_nodes[i] != NULL && (specs[i].flags & SCHEMA_MAP) != 0) {
+            tree_finish_map(tree, field_nodes[i]);
+        } else if (field_nodes[i] == NULL && (specs[i].flags & SCHEMA_NULL_IF_ABSENT) != 0) {
             tree_append(map, slice_str(schema_names + specs[i].name), null_node(tree));
         }
     }
@@ -329,8 +341,9 @@ struct node *tree_from_protobuf(struct tree *tree, struct slice value)
 {
     struct pbwire_field envelope[4];
     struct pbwire_field type[2];
-    if (!read_layout(slice_skip(value, PROTOBUF_MAGIC.len), "bbbb", envelope) ||
-        !read_layout(envelope[0].bytes, "bb", type) || type[1].bytes.len == 0 ||
+    /* Require a kind, and no contentEncoding. The top of this file has the envelope's fields; indexes are one lower. */
+    if (!read_fixed_message(slice_skip(value, PROTOBUF_MAGIC.len), "bbbb", envelope) ||
+        !read_fixed_message(envelope[0].bytes, "bb", type) || type[1].bytes.len == 0 ||
         envelope[2].bytes.len > 0) {
         return NULL;
     }

@@ -9,7 +9,7 @@
 #include "base/text/gotext.h"
 
 /* Shorter entries, such as "1" or "true", occur in annotations by chance. */
-#define COPY_LEN_MIN 6
+#define SEARCHED_ENTRY_LEN_MIN 6
 /* The bytes that the search for copies may examine per value. After that, annotations are masked
  * without a search. */
 #define SEARCH_BYTES_MAX ((size_t)64 * 1024 * 1024)
@@ -33,8 +33,8 @@ static bool contains(struct slice text, const char *part)
 static bool has_secret_kind(struct slice text)
 {
     const struct slice name = SLICE("\"kind\"");
-    for (const uint8_t *at = find(text, name); at != NULL; at = find(text, name)) {
-        text = slice_skip(text, (size_t)(at - text.data) + name.len);
+    for (const uint8_t *found = find(text, name); found != NULL; found = find(text, name)) {
+        text = slice_skip(text, (size_t)(found - text.data) + name.len);
         while (text.len > 0 && (text.data[0] <= ' ' || text.data[0] == ':')) {
             text = slice_skip(text, 1);
         }
@@ -52,6 +52,7 @@ bool secrets_is_key(struct slice key)
            slice_starts(key, SLICE("/kubernetes.io/secrets/"));
 }
 
+/* Returns true if a value that could not be parsed may be, or contain, a Secret. */
 bool secrets_is_suspected(struct slice key, struct slice value)
 {
     if (secrets_is_key(key)) {
@@ -76,7 +77,7 @@ static void mask(struct masker *masker, struct node *node)
 /* Returns true if `text` contains an entry of the map `entries`, as it is or in base64. */
 static bool has_copy(struct masker *masker, struct slice text, const struct node *entries)
 {
-    struct buf other = {0};
+    struct buf other_form = {0};
     bool is_found = false;
     for (const struct node *entry = entries == NULL ? NULL : entries->first;
          entry != NULL && !is_found; entry = entry->next) {
@@ -85,24 +86,27 @@ static bool has_copy(struct masker *masker, struct slice text, const struct node
             is_found = true;
             break;
         }
-        /* JSON holds `data` in base64, so there the other form is the decoded one. */
-        buf_reset(&other);
+        /* Compute the entry's other form: decoded if it is base64 text under `data`, as in JSON, and otherwise
+         * encoded. */
+        buf_reset(&other_form);
         if (entry->type == NODE_BYTES || !slice_eq_str(entries->key, "data") ||
-            base64_decode(entry->text, &other) != ERR_OK) {
-            buf_reset(&other);
-            base64_encode(entry->text, &other);
+            base64_decode(entry->text, &other_form) != ERR_OK) {
+            buf_reset(&other_form);
+            base64_encode(entry->text, &other_form);
         }
-        const struct slice forms[] = {go_trim_space(entry->text), go_trim_space(buf_slice(&other))};
+        const struct slice forms[] = {go_trim_space(entry->text),
+                                      go_trim_space(buf_slice(&other_form))};
         for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
-            is_found = is_found || (forms[i].len >= COPY_LEN_MIN && find(text, forms[i]) != NULL);
+            is_found = is_found ||
+                       (forms[i].len >= SEARCHED_ENTRY_LEN_MIN && find(text, forms[i]) != NULL);
         }
     }
-    buf_fini(&other);
+    buf_fini(&other_form);
     return is_found;
 }
 
-/* kubectl, kapp, Rancher and operators record the applied manifest in an annotation, some of them
- * compressed. Such a copy may be outdated, so a search for the current entries is not sufficient. */
+/* Returns true if an annotation may hold a copy of the Secret's data. kubectl, kapp, Rancher and operators record
+ * the applied manifest in one, sometimes compressed or outdated, so searching for the current entries is not enough. */
 static bool may_be_copy(struct masker *masker, const struct node *annotation,
                         const struct node *data, const struct node *string_data)
 {
@@ -124,6 +128,7 @@ static bool is_public_field(const struct node *member)
     return false;
 }
 
+/* Masks all fields but the public ones, keeping the keys of maps, and the annotations that may hold a copy. */
 static void mask_secret(struct masker *masker, struct node *secret)
 {
     for (struct node *member = secret->first; member != NULL; member = member->next) {
@@ -149,7 +154,8 @@ static void mask_secret(struct masker *masker, struct node *secret)
     }
 }
 
-/* A reference to a Secret, such as an owner reference, also has this kind, but no contents. */
+/* Returns true for a Secret inside another object. A mere reference, such as an owner's, has the kind but no
+ * contents. */
 static bool is_embedded_secret(const struct node *node)
 {
     return slice_eq_str(tree_get_string(node, "kind"), "Secret") &&
@@ -170,7 +176,8 @@ static bool has_manifest(struct slice text)
            (contains(text, "\"data\"") || contains(text, "\"stringData\""));
 }
 
-static void mask_below(struct masker *masker, struct node *node, bool is_secret)
+/* Masks the Secrets in a subtree. `is_secret` means that the node is known to be one, or a list of them. */
+static void mask_subtree(struct masker *masker, struct node *node, bool is_secret)
 {
     if (node->type == NODE_MAP && (is_secret || is_embedded_secret(node))) {
         mask_secret(masker, node);
@@ -182,32 +189,33 @@ static void mask_below(struct masker *masker, struct node *node, bool is_secret)
     /* The items of a SecretList do not state their kind. */
     bool is_list = slice_eq_str(tree_get_string(node, "kind"), "SecretList");
     for (struct node *child = node->first; child != NULL; child = child->next) {
-        mask_below(masker, child,
-                   is_secret || (is_list && (child->is_unknown || child->type == NODE_LIST)));
+        mask_subtree(masker, child,
+                     is_secret || (is_list && (child->is_unknown || child->type == NODE_LIST)));
     }
 }
 
 bool secrets_mask(struct node *root, bool is_secret)
 {
     struct masker masker = {0};
-    mask_below(&masker, root, is_secret);
+    mask_subtree(&masker, root, is_secret);
     return masker.has_masked;
 }
 
-static void unmask(struct node *node, bool is_in_data)
+/* Removes the masks again, and flags the masked nodes that are printed in base64 as is_secret_data. */
+static void replace_masks_with_flags(struct node *node, bool is_in_data)
 {
     /* What does not match the schema is printed in base64 too, and may hold entries. */
     node->is_secret_data = node->mask != NULL && (is_in_data || node->type == NODE_BINARY);
     node->mask = NULL;
     for (struct node *child = node->first; child != NULL; child = child->next) {
-        unmask(child, slice_eq_str(node->key, "data"));
+        replace_masks_with_flags(child, slice_eq_str(node->key, "data"));
     }
 }
 
 void secrets_mark_data(struct node *root, bool is_secret)
 {
     secrets_mask(root, is_secret);
-    unmask(root, false);
+    replace_masks_with_flags(root, false);
 }
 
 void secrets_mark_changes(struct node *old, struct node *new)

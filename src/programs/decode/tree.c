@@ -1,3 +1,5 @@
+/* The document tree into which values are parsed: building nodes, sorting maps as kubectl does, and look-ups. A
+ * "member" is a child of a map node. */
 #include "programs/decode/tree.h"
 
 struct node *tree_node(struct tree *tree, enum node_type type, struct slice text)
@@ -37,6 +39,7 @@ bool tree_has_capacity(struct tree *tree, unsigned depth)
     return !tree->is_over_limit;
 }
 
+/* Returns true for an ASCII letter of either case, and for any non-ASCII byte. */
 static bool is_letter(uint8_t c)
 {
     return c >= 0x80 || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z');
@@ -51,8 +54,8 @@ static size_t count_digits(struct slice text)
     return count;
 }
 
-/* This is the natural order of kubectl's YAML library: punctuation, then numbers by their value,
- * then alphabetic characters. Unlike there, leading zeros make a number larger, which keeps the order total. */
+/* Compares in the natural order of kubectl's YAML library: punctuation, then numbers by their value, then letters.
+ * Unlike there, leading zeros make a number larger, which keeps the order total. */
 int tree_compare_keys(struct slice a, struct slice b)
 {
     while (a.len > 0 && b.len > 0) {
@@ -101,6 +104,8 @@ static struct node *sort_members(struct node *list)
     return sorted;
 }
 
+/* Sorts the map and rebuilds it with one member per key: the last one, or for an unknown protobuf field a list of
+ * all its occurrences. Members of type NODE_ABSENT are dropped. */
 void tree_finish_map(struct tree *tree, struct node *map)
 {
     struct node *next = sort_members(map->first);

@@ -31,9 +31,9 @@ struct node {
     const char *mask;    /* If set, this is printed instead of the contents. */
     struct slice key;    /* in a map */
     struct slice text;
-    struct node *first;
+    struct node *first; /* the first child of a list or map */
     struct node *last;
-    struct node *next;
+    struct node *next; /* the next sibling */
 };
 
 struct tree {
@@ -82,7 +82,7 @@ void secrets_mark_data(struct node *root, bool is_secret);
 void secrets_mark_changes(struct node *old, struct node *new);
 
 /* The writers append to `out`, and stop soon after its length exceeds `end`. */
-void tree_write_yaml(const struct node *root, bool with_originals, size_t end, struct buf *out);
+void tree_write_yaml(const struct node *root, bool with_raw_text, size_t end, struct buf *out);
 /* Indents a valid JSON text without changing its order, numbers or escapes. */
 void decode__indent_json(struct slice text, size_t end, struct buf *out);
 

@@ -2,7 +2,10 @@
  *
  * Two differences keep diffs and searches precise: long strings are not folded, and multi-line strings
  * with tabs or trailing spaces are still block scalars. libyaml's emitter offers neither, and writes
- * bidirectional controls unescaped. Strings are quoted if YAML 1.1 or 1.2 reads them as another type. */
+ * bidirectional controls unescaped. Strings are quoted if YAML 1.1 or 1.2 reads them as another type.
+ *
+ * For searches, `with_raw_text` adds lines that are not YAML. If a value is hidden by escapes or base64, its line is
+ * followed by the field's name and the value's raw lines, each after a marker byte (enum decode_marker). */
 #include "programs/decode/tree.h"
 
 #include "base/digest.h"
@@ -18,8 +21,8 @@
 
 struct writer {
     struct buf *out;
-    size_t end;
-    bool with_originals;
+    size_t end; /* Writing stops once out->len exceeds this. */
+    bool with_raw_text;
 };
 
 /* ---- choosing a style ------------------------------------------------------------------------ */
@@ -30,7 +33,7 @@ static bool is_one_of(uint8_t c, const char *set)
 }
 
 /* Removes at most `max` leading characters that are in `set`, and returns their number. */
-static size_t take(struct slice *text, const char *set, size_t max)
+static size_t consume(struct slice *text, const char *set, size_t max)
 {
     size_t count = 0;
     while (count < text->len && count < max && is_one_of(text->data[count], set)) {
@@ -57,33 +60,33 @@ static bool is_keyword(struct slice text)
 /* Numbers include 0x1f, 0o17, 1_000, 1e3 and the sexagesimal 12:30. */
 static bool is_number(struct slice text)
 {
-    take(&text, "+-", 1);
+    consume(&text, "+-", 1);
     if (text.len > 2 && text.data[0] == '0' && is_one_of(text.data[1], "xXoObB")) {
         text = slice_skip(text, 2);
-        take(&text, DIGITS "abcdefABCDEF+-", SIZE_MAX);
+        consume(&text, DIGITS "abcdefABCDEF+-", SIZE_MAX);
         return text.len == 0;
     }
-    size_t digits = take(&text, DIGITS, SIZE_MAX);
-    while (digits > 0 && take(&text, ":", 1) > 0) {
-        if (take(&text, DIGITS, 2) == 0) {
+    size_t digits = consume(&text, DIGITS, SIZE_MAX);
+    while (digits > 0 && consume(&text, ":", 1) > 0) {
+        if (consume(&text, DIGITS, 2) == 0) {
             return false;
         }
     }
-    if (take(&text, ".", 1) > 0) {
-        digits += take(&text, DIGITS, SIZE_MAX);
+    if (consume(&text, ".", 1) > 0) {
+        digits += consume(&text, DIGITS, SIZE_MAX);
     }
-    if (take(&text, "eE", 1) > 0) {
-        take(&text, "+-", 1);
-        digits = take(&text, DIGITS, SIZE_MAX) > 0 ? digits : 0;
+    if (consume(&text, "eE", 1) > 0) {
+        consume(&text, "+-", 1);
+        digits = consume(&text, DIGITS, SIZE_MAX) > 0 ? digits : 0;
     }
     return digits > 0 && text.len == 0;
 }
 
 static bool is_timestamp(struct slice text)
 {
-    return take(&text, DIGITS, 4) == 4 && take(&text, "-", 1) > 0 && take(&text, DIGITS, 2) > 0 &&
-           take(&text, "-", 1) > 0 && take(&text, DIGITS, 2) > 0 &&
-           (text.len == 0 || is_one_of(text.data[0], "Tt "));
+    return consume(&text, DIGITS, 4) == 4 && consume(&text, "-", 1) > 0 &&
+           consume(&text, DIGITS, 2) > 0 && consume(&text, "-", 1) > 0 &&
+           consume(&text, DIGITS, 2) > 0 && (text.len == 0 || is_one_of(text.data[0], "Tt "));
 }
 
 /* Returns true if a part of this non-empty line would be read as YAML syntax or dropped. */
@@ -169,7 +172,8 @@ static void write_quoted(struct writer *writer, struct slice text, uint8_t quote
     buf_append_byte(out, quote);
 }
 
-/* The header states the indentation if the first line cannot show it, and the final newlines. */
+/* Writes a block scalar. Its header is "|", then "2" if leading white space hides the indentation, then "-" for no
+ * final newline or "+" for several. */
 static void write_block(struct writer *writer, struct slice text, size_t indent)
 {
     bool has_newline = text.data[text.len - 1] == '\n';
@@ -235,7 +239,7 @@ static void write_scalar(struct writer *writer, const struct node *node, size_t 
     }
 }
 
-/* ---- originals --------------------------------------------------------------------------- */
+/* ---- raw text for searches ------------------------------------------------------------------- */
 
 /* Returns true if the YAML form of the string does not contain each of its lines unchanged. */
 static bool is_escaped(struct slice text, enum style style)
@@ -250,7 +254,7 @@ static bool is_escaped(struct slice text, enum style style)
     return is_longer;
 }
 
-/* Writes the first line of the text, and returns the others. */
+/* Writes the marker and the first line of the text, and returns the remaining lines. */
 static struct slice write_marked(struct writer *writer, enum decode_marker marker,
                                  struct slice text)
 {
@@ -262,7 +266,7 @@ static struct slice write_marked(struct writer *writer, enum decode_marker marke
     return text;
 }
 
-static void write_original(struct writer *writer, enum decode_marker marker, struct slice name,
+static void write_raw_text(struct writer *writer, enum decode_marker marker, struct slice name,
                            struct slice text)
 {
     if (text.len > 0) {
@@ -279,32 +283,33 @@ static enum style key_style(const struct node *member)
     return style == STYLE_BLOCK ? STYLE_DOUBLE : style;
 }
 
-/* Ends the line of a scalar, or of the key of a collection. `parent` is NULL for the root. */
+/* Ends the line of a scalar, or of the key of a collection. With `with_raw_text`, then writes the raw form of a key
+ * or value that the line hides. `parent` is NULL for the root. */
 static void end_line(struct writer *writer, const struct node *parent, const struct node *node)
 {
     buf_append_byte(writer->out, '\n');
-    if (!writer->with_originals) {
+    if (!writer->with_raw_text) {
         return;
     }
     bool is_member = parent != NULL && parent->type == NODE_MAP;
     struct slice name = is_member || parent == NULL ? node->key : parent->key;
-    enum decode_marker marker = node->is_secret_data ? DECODE_SECRET_DATA : DECODE_ORIGINAL;
+    enum decode_marker marker = node->is_secret_data ? DECODE_SECRET_DATA : DECODE_RAW_TEXT;
     if (is_member && is_escaped(name, key_style(node))) {
-        write_original(writer, DECODE_ORIGINAL, SLICE("key"), name);
+        write_raw_text(writer, DECODE_RAW_TEXT, SLICE("key"), name);
     }
     if (node->mask != NULL) {
         return;
     }
-    /* JSON and CBOR have no schema, and hold these two fields of bytes as strings in base64. */
+    /* JSON and CBOR have no schema, so a Secret's `data` and a ConfigMap's `binaryData` are strings in base64. */
     bool is_base64 =
         node->type == NODE_STRING &&
         (node->is_secret_data || (is_member && slice_eq_str(parent->key, "binaryData")));
     struct buf decoded = {0};
     if (is_base64 && base64_decode(node->text, &decoded) == ERR_OK) {
-        write_original(writer, marker, name, buf_slice(&decoded));
+        write_raw_text(writer, marker, name, buf_slice(&decoded));
     } else if (node->type == NODE_BYTES || node->type == NODE_BINARY ||
                (node->type == NODE_STRING && is_escaped(node->text, choose_style(node->text)))) {
-        write_original(writer, marker, name, node->text);
+        write_raw_text(writer, marker, name, node->text);
     }
     buf_fini(&decoded);
 }
@@ -328,8 +333,8 @@ static void write_key(struct writer *writer, const struct node *member, size_t i
     buf_append_byte(writer->out, ':');
 }
 
-/* The caller has written the start of the first line. `indent` is the column of the node's children
- * or of its block scalar. */
+/* Writes a node, whose first line the caller has begun. `indent` is the column of its children or its block scalar.
+ * As in kubectl, a list under a key is not indented. */
 static void write_node(struct writer *writer, const struct node *parent, const struct node *node,
                        size_t indent)
 {
@@ -358,8 +363,8 @@ static void write_node(struct writer *writer, const struct node *parent, const s
     }
 }
 
-void tree_write_yaml(const struct node *root, bool with_originals, size_t end, struct buf *out)
+void tree_write_yaml(const struct node *root, bool with_raw_text, size_t end, struct buf *out)
 {
-    write_node(&(struct writer){.out = out, .end = end, .with_originals = with_originals}, NULL,
-               root, 0);
+    write_node(&(struct writer){.out = out, .end = end, .with_raw_text = with_raw_text}, NULL, root,
+               0);
 }

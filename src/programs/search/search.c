@@ -33,7 +33,7 @@ void search_begin(struct search *search, struct slice key, struct slice value)
 static void open_value(struct search *search)
 {
     const struct decode_options options = {.show_secrets = search->options.show_secrets,
-                                           .with_originals = true};
+                                           .with_raw_text = true};
     buf_reset(&search->decoded);
     struct decode_result result =
         decode_value(search->key, search->value, options, &search->decoded);
@@ -55,7 +55,7 @@ static uint8_t peek_marker(const struct search *search)
 }
 
 /* Reads the next line to search, or returns false after the last. An "original" is a line of text that the YAML
- * hides in escapes or base64 (decode_options.with_originals); it has the number of its YAML line. */
+ * hides in escapes or base64 (decode_options.with_raw_text); it has the number of its YAML line. */
 static bool next_line(struct search *search, struct search_hit *out, uint8_t *marker_out)
 {
     *out = (struct search_hit){.line = search->key};
