@@ -100,7 +100,7 @@ static int compare_names(const void *left, const void *right)
 static void round_free(struct members_round *round)
 {
     survey_free(&round->survey);
-    checkup_free(&round->checkup);
+    sampling_free(&round->sampling);
 }
 
 static void on_survey(void *ctx, const struct survey_result *result)
@@ -121,7 +121,7 @@ static void on_survey(void *ctx, const struct survey_result *result)
     members->running = (struct members_round){0};
 }
 
-static void on_checkup(void *ctx, const struct checkup_result *result)
+static void on_sampling(void *ctx, const struct sampling_result *result)
 {
     struct members *members = ctx;
     on_survey(members, result->survey);
@@ -132,19 +132,19 @@ void members_start_survey(struct members *members, uint64_t timeout_ns)
 {
     const struct survey_options survey = {
         .timeout_ns = timeout_ns, .done = on_survey, .ctx = members};
-    const struct checkup_options checkup = {
-        .timeout_ns = timeout_ns, .wants_usage = true, .done = on_checkup, .ctx = members};
+    const struct sampling_options sampling = {
+        .timeout_ns = timeout_ns, .wants_usage = true, .done = on_sampling, .ctx = members};
     ASSERT(members_is_idle(members));
     if (!members->wants_usage) {
         members->running.survey = survey_start(monitor_surveyor(members->monitor), &survey);
     } else {
-        members->running.checkup = checkup_start(members->monitor, &checkup);
+        members->running.sampling = sampling_start(members->monitor, &sampling);
     }
 }
 
 bool members_is_idle(const struct members *members)
 {
-    return members->running.survey == NULL && members->running.checkup == NULL;
+    return members->running.survey == NULL && members->running.sampling == NULL;
 }
 
 int members_open(struct members *members, struct ctl *ctl, bool wants_usage, uint64_t window_ns)

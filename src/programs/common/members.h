@@ -28,10 +28,10 @@ struct member {
     const struct request_latencies *writes;
 };
 
-/* One survey, which is a full checkup with `wants_usage`. At most one field is set. */
+/* One survey, which is a full sampling with `wants_usage`. At most one field is set. */
 struct members_round {
     struct survey *survey;
-    struct checkup *checkup;
+    struct sampling *sampling;
 };
 
 struct members {

@@ -1,8 +1,15 @@
-/* Runs the table of rules, and ranks their findings.
+/* Runs the health rules of rules.def on samples of a cluster, and ranks their findings.
  *
- * A cause takes the severity of its worst symptom. Present faults come first, then risks and past events, then
- * information. Each group is sorted by severity and then by the order of rules.def, in which causes come first. CPU
- * starvation and its effects yield to an unrelated fault, because a busy host adds them to any incident. */
+ * 1. Each rule reports findings (rule_report*), or skips members that it cannot check (rule_skip). A finding is a
+ *    present fault, or a risk: something that may fail later. Events that have ended count as risks too.
+ * 2. link_causes() links each finding to an earlier one that explains it, by the `causes` column of rules.def. The
+ *    cause takes the severity of the worst finding that it explains.
+ * 3. merge_starvation() reduces the "cpu-starved" findings of all members to one.
+ * 4. quote_for_unexplained() adds the members' own error messages to symptoms for which no cause was found.
+ * 5. rank() sorts by tier (see tier_of()), and within a tier by the order of rules.def.
+ *
+ * CPU starvation is treated specially, because a busy host adds it to any incident: it and its effects rank below an
+ * unrelated fault of the same severity. */
 #include "programs/diagnosis/rules.h"
 
 #include "base/text/redact.h"
@@ -12,6 +19,7 @@ struct rule {
     const char *name;
     const char *manual;
     const char *causes;
+    /* Exactly one of these is set. They are named after the `scope` column of rules.def. */
     rule_CLUSTER_fn *CLUSTER;
     rule_MEMBER_fn *MEMBER;
     rule_RATES_fn *RATES;
@@ -214,6 +222,8 @@ static void run_rule(struct evaluation *e, const struct rule *rule)
     }
 }
 
+/* Returns true if `cause` explains `symptom`. `causes` is the symptom's column of rules.def: rule names separated by
+ * spaces, with a leading "=" if the cause must be on the same member. */
 static bool explains(const struct evaluation *e, const struct finding *cause,
                      const struct finding *symptom, const char *causes)
 {
@@ -221,22 +231,23 @@ static bool explains(const struct evaluation *e, const struct finding *cause,
     if (is_starvation(cause->rule) && strstr(symptom->summary, "certificate") != NULL) {
         return false;
     }
-    /* Handshakes that keep failing cost CPU time, so starvation is more likely the effect of a link without a known error. */
+    /* Starvation without long pauses does not explain a link that fails for an unknown reason. It is more likely the
+     * effect, because handshakes that keep failing cost CPU time. */
     if (is_starvation(cause->rule) && !e->has_long_pauses &&
         strcmp(symptom->summary, conn_error_summary(CONN_ERROR_UNKNOWN)) == 0) {
         return false;
     }
-    /* Elections are counted over 15 minutes too. */
-    bool is_timely = cause->is_past
-                         ? symptom->is_past || strcmp(symptom->rule, "frequent-elections") == 0
-                         : !cause->is_risk;
+    /* A past event explains only what is measured over the past too, and any other risk explains nothing. */
+    bool matches_in_time =
+        cause->is_past ? symptom->is_past || strcmp(symptom->rule, "frequent-elections") == 0
+                       : !cause->is_risk;
     for (struct slice rest = slice_str(causes); rest.len > 0;) {
         struct slice name;
         rest = slice_split(rest, ' ', &name);
-        bool is_local = slice_starts(name, SLICE("="));
-        if (slice_eq_str(slice_skip(name, is_local), cause->rule)) {
-            return cause->severity != SEVERITY_INFO && is_timely &&
-                   (!is_local || strcmp(cause->member, symptom->member) == 0);
+        bool needs_same_member = slice_starts(name, SLICE("="));
+        if (slice_eq_str(slice_skip(name, needs_same_member), cause->rule)) {
+            return cause->severity != SEVERITY_INFO && matches_in_time &&
+                   (!needs_same_member || strcmp(cause->member, symptom->member) == 0);
         }
     }
     return false;
@@ -256,10 +267,10 @@ static struct finding *find_cause(const struct evaluation *e, struct finding *fi
                                   const struct finding *symptom)
 {
     struct finding *found = NULL;
-    for (struct finding *one = findings; one != symptom; one++) {
-        if (explains(e, one, symptom, causes_of(symptom)) &&
-            (found == NULL || (found->is_past && !one->is_past))) {
-            found = one;
+    for (struct finding *current = findings; current != symptom; current++) {
+        if (explains(e, current, symptom, causes_of(symptom)) &&
+            (found == NULL || (found->is_past && !current->is_past))) {
+            found = current;
         }
     }
     return found;
@@ -281,16 +292,18 @@ static void link_causes(const struct evaluation *e, struct finding *findings, si
     }
 }
 
+/* Appends the members' own error messages to the evidence of each symptom without a cause. */
 static void quote_for_unexplained(const struct evaluation *e, struct finding *findings,
                                   size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        struct finding *one = &findings[i];
-        if (one->is_symptom && one->cause[0] == 0) {
-            const char *quote = quote_errors(e, sample_find(e->now, one->member_id), one->evidence);
-            one->evidence = text_clauses(e, one->evidence, copy_redacted(e, quote));
+        struct finding *current = &findings[i];
+        if (current->is_symptom && current->cause[0] == 0) {
+            const char *quote =
+                quote_errors(e, sample_find(e->now, current->member_id), current->evidence);
+            current->evidence = text_clauses(e, current->evidence, copy_redacted(e, quote));
             if (e->now->count == 1 && !sample_has_all_members(e->now)) {
-                one->command = DIAGNOSE_ALL_MEMBERS;
+                current->command = DIAGNOSE_ALL_MEMBERS;
             }
         }
     }
@@ -298,6 +311,7 @@ static void quote_for_unexplained(const struct evaluation *e, struct finding *fi
 
 #define TIERS 9
 
+/* Follows the finding's chain of causes, and returns true if it ends at present CPU starvation. */
 static bool stems_from_starvation(const struct finding *findings, size_t index)
 {
     for (size_t i = index; i-- > 0;) {
@@ -306,13 +320,15 @@ static bool stems_from_starvation(const struct finding *findings, size_t index)
     return is_starvation(findings[index].rule) && !findings[index].is_past;
 }
 
-/* Returns true for a fault that starvation cannot produce. It does inflate every duration that a member measures. */
+/* Returns true for a present fault without a known cause that CPU starvation cannot produce. The rules that measure
+ * durations never qualify, because starvation inflates those. */
 static bool is_unrelated_to_cpu(const struct finding *finding)
 {
-    static const char *const timed[] = {"cpu-starved",    "overloaded",      "slow-disk",
-                                        "peer-link-slow", "peer-link-lossy", "watcher-lags"};
-    for (size_t i = 0; i < ARRAY_LEN(timed); i++) {
-        if (strcmp(finding->rule, timed[i]) == 0) {
+    static const char *const duration_rules[] = {"cpu-starved",     "overloaded",
+                                                 "slow-disk",       "peer-link-slow",
+                                                 "peer-link-lossy", "watcher-lags"};
+    for (size_t i = 0; i < ARRAY_LEN(duration_rules); i++) {
+        if (strcmp(finding->rule, duration_rules[i]) == 0) {
             return false;
         }
     }
@@ -320,39 +336,44 @@ static bool is_unrelated_to_cpu(const struct finding *finding)
            (!finding->is_symptom || strcmp(finding->rule, "requests-rejected") == 0);
 }
 
-static size_t tier_of(const struct finding *finding, bool yields)
+/* Returns the finding's place in the ranking. A demoted finding moves to the odd tier that follows.
+ *
+ *     0 critical fault   2 warning fault   4 critical risk   6 warning risk   8 information */
+static size_t tier_of(const struct finding *finding, bool is_demoted)
 {
     if (finding->severity == SEVERITY_INFO) {
         return TIERS - 1;
     }
     return (finding->is_risk ? 4U : 0U) + (finding->severity == SEVERITY_CRITICAL ? 0U : 2U) +
-           yields;
+           is_demoted;
 }
 
-/* Many users read only the first finding. If that is a symptom, the next measured fault is added to its evidence. */
-static void name_next_fault(const struct evaluation *e, struct finding *ranked, size_t count)
+/* If the first finding is only a symptom, appends the next measured fault to its evidence, because many users read
+ * no further. */
+static void append_next_fault(const struct evaluation *e, struct finding *ranked, size_t count)
 {
     for (size_t i = 1; i < count && ranked[0].is_symptom && !is_unrelated_to_cpu(ranked); i++) {
-        const struct finding *one = &ranked[i];
-        if (!one->is_symptom && one->cause[0] == 0 && one->severity != SEVERITY_INFO &&
-            (!one->is_risk || is_starvation(one->rule))) {
-            ranked[0].evidence =
-                arena_printf(e->arena, "%s. Also found%s%s: %s", ranked[0].evidence,
-                             one->member[0] == 0 ? "" : " on ", one->member, one->summary);
+        const struct finding *current = &ranked[i];
+        if (!current->is_symptom && current->cause[0] == 0 && current->severity != SEVERITY_INFO &&
+            (!current->is_risk || is_starvation(current->rule))) {
+            ranked[0].evidence = arena_printf(
+                e->arena, "%s. Also found%s%s: %s", ranked[0].evidence,
+                current->member[0] == 0 ? "" : " on ", current->member, current->summary);
             return;
         }
     }
 }
 
-static bool shows_delay(const struct finding *finding)
+/* Returns true for a present finding that CPU starvation could have caused. */
+static bool may_result_from_starvation(const struct finding *finding)
 {
     return finding->severity != SEVERITY_INFO && !finding->is_past &&
            (strstr(causes_of(finding), "cpu-starved") != NULL ||
             (finding->is_symptom && finding->cause[0] == 0 && !is_unrelated_to_cpu(finding)));
 }
 
-/* Members often share a busy host, so only the worst starvation remains. It is information unless something fails or is
- * slow. Returns the new number of findings. */
+/* Keeps only the worst present "cpu-starved" finding, which names the other members, because they often share a
+ * host. It becomes information unless something fails or is slow. Returns the new number of findings. */
 static size_t merge_starvation(const struct evaluation *e, struct finding *findings, size_t count)
 {
     struct finding *worst = NULL;
@@ -360,17 +381,17 @@ static size_t merge_starvation(const struct evaluation *e, struct finding *findi
     bool does_harm = e->has_long_pauses;
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
-        struct finding one = findings[i];
-        does_harm = does_harm || shows_delay(&one);
-        bool is_starved = is_starvation(one.rule) && !one.is_past;
+        struct finding current = findings[i];
+        does_harm = does_harm || may_result_from_starvation(&current);
+        bool is_starved = is_starvation(current.rule) && !current.is_past;
         if (!is_starved || worst == NULL) {
             worst = is_starved ? &findings[kept] : worst;
-            findings[kept++] = one;
-        } else if (tier_of(&one, false) < tier_of(worst, false)) {
+            findings[kept++] = current;
+        } else if (tier_of(&current, false) < tier_of(worst, false)) {
             names = text_list(e, names, worst->member);
-            *worst = one;
+            *worst = current;
         } else {
-            names = text_list(e, names, one.member);
+            names = text_list(e, names, current.member);
         }
     }
     if (worst != NULL && names[0] != 0) {
@@ -397,9 +418,9 @@ static void rank(struct evaluation *e, struct diagnosis *out)
     }
     for (size_t tier = 0; tier < TIERS; tier++) {
         for (size_t k = 0; k < count; k++) {
-            bool yields =
+            bool is_demoted =
                 (has_unrelated || findings[k].is_risk) && stems_from_starvation(findings, k);
-            if (tier_of(&findings[k], yields) == tier) {
+            if (tier_of(&findings[k], is_demoted) == tier) {
                 ranked[out->finding_count++] = findings[k];
             }
             if (findings[k].severity > out->severity) {
@@ -407,11 +428,11 @@ static void rank(struct evaluation *e, struct diagnosis *out)
             }
         }
     }
-    name_next_fault(e, ranked, count);
+    append_next_fault(e, ranked, count);
     out->findings = ranked;
 }
 
-/* Rules that have skipped the same members for the same reason share an entry. */
+/* Converts the skips to out->unchecked. Rules that have skipped the same members for the same reason share an entry. */
 static void group_skips(struct evaluation *e, struct diagnosis *out)
 {
     size_t count = 0;
@@ -436,7 +457,8 @@ static void group_skips(struct evaluation *e, struct diagnosis *out)
     out->unchecked = groups;
 }
 
-static void take_readings(const struct evaluation *e, struct diagnosis *out)
+/* Computes each member's mean WAL fsync latency, for display. */
+static void measure_fsync_latency(const struct evaluation *e, struct diagnosis *out)
 {
     struct member_reading *readings =
         arena_zalloc(e->arena, (e->now->count + 1) * sizeof(*readings));
@@ -467,7 +489,7 @@ struct diagnosis diagnosis_evaluate(struct arena *arena, const struct sample *co
     }
     rank(&e, &out);
     group_skips(&e, &out);
-    take_readings(&e, &out);
+    measure_fsync_latency(&e, &out);
     out.is_provisional = e.is_provisional;
     out.lacks_metrics = rule_has_reported(&e, "no-metrics");
     buf_fini(&e.findings);

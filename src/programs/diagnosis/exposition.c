@@ -1,3 +1,6 @@
+/* Parses and queries Prometheus' text format, in which each line is a comment or one series:
+ *
+ *     etcd_network_active_peers{Local="8e9e05c5",Remote="91bc3c39"} 1 */
 #include "programs/diagnosis/exposition.h"
 
 #include <stdlib.h>
@@ -36,10 +39,12 @@ static bool parse_line(struct arena *arena, struct slice line, struct series *ou
             return false;
         }
         labels = slice_of(rest.data, (size_t)(close - rest.data));
+        /* Skip the closing brace and the space after it. */
         rest = slice_split(slice_skip(rest, labels.len), ' ', &number);
     }
     slice_split(rest, ' ', &number);
     out->value = parse_number(number);
+    /* Drop gRPC counters that are 0: there is one for each method and status code. */
     if (name.len == 0 || !isfinite(out->value) ||
         (out->value == 0 && slice_starts(name, SLICE("grpc_")))) {
         return false;
@@ -108,17 +113,18 @@ double exposition_same(const struct exposition *exposition, const struct series 
 
 struct slice series_label(const struct series *series, const char *key)
 {
-    const char *at = series->labels;
-    for (const char *open = strstr(at, "=\""); open != NULL; open = strstr(at, "=\"")) {
+    const char *key_start = series->labels;
+    for (const char *open = strstr(key_start, "=\""); open != NULL;
+         open = strstr(key_start, "=\"")) {
         const char *value = open + 2;
         const char *end = value;
         while (*end != 0 && *end != '"') {
             end += end[0] == '\\' && end[1] != 0 ? 2 : 1;
         }
-        if (slice_eq_str(slice_of(at, (size_t)(open - at)), key)) {
+        if (slice_eq_str(slice_of(key_start, (size_t)(open - key_start)), key)) {
             return slice_of(value, (size_t)(end - value));
         }
-        at = end + strspn(end, "\",");
+        key_start = end + strspn(end, "\",");
     }
     return SLICE("");
 }

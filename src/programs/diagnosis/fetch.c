@@ -17,6 +17,7 @@ double fetch_parse_date(struct slice text)
     return strptime(date, "%a, %d %b %Y %T GMT", &tm) == NULL ? NAN : (double)timegm(&tm);
 }
 
+/* Stores the decompressed body, and the range of the offset between the server's clock and this host's. */
 static void read_response(struct fetch *fetch, const struct http_fetch *call,
                           const struct http_fetch_response *response)
 {
@@ -60,7 +61,7 @@ void fetch_start(struct fetch *fetch, struct env *env, const struct surveyor *su
                  const char *endpoint, const char *path, uint64_t timeout_ns)
 {
     const struct http_field gzip = {SLICE("Accept-Encoding"), SLICE("gzip")};
-    /* A member that has run out of descriptors still serves a connection that is kept open. */
+    /* Keep the connection open, so that a member that later runs out of file descriptors can still be scraped. */
     const struct http_fetch_options options = {
         .target = path,
         .response_max = FETCH_LEN_MAX,

@@ -1,8 +1,15 @@
-/* A checkup scrapes the members after its survey, whose round-trip times would otherwise include the scrapes.
- * If the survey waits for a member that hangs, the endpoints of the last sample are scraped meanwhile, so that
- * this member costs one timeout.
+/* Collects samples of a cluster, and runs the health rules on the most recent ones. One sampling has these steps:
  *
- * The history keeps at most HISTORY_MAX samples, evenly spaced, however often checkups come. */
+ * 1. A survey (programs/survey/survey.h) requests the member list and each member's status over gRPC. Its result has
+ *    one "row" (struct health_member) per member.
+ * 2. The members' /metrics are scraped over HTTP. That comes second, so that it does not inflate the survey's
+ *    round-trip times. But if the survey is late because a member hangs, the endpoints of the previous sample are
+ *    scraped meanwhile, so that this member costs only one timeout.
+ * 3. make_sample() combines both into a struct sample.
+ * 4. evaluate() runs the rules on the monitor's history and the new sample. The history keeps at most HISTORY_MAX
+ *    samples, evenly spaced, however often samplings come.
+ *
+ * A "given" endpoint is one that the user named with --endpoints, as opposed to one from the member list. */
 #include "programs/diagnosis/monitor.h"
 
 #include "client/conn_error.h"
@@ -18,8 +25,8 @@
 /* Further members are listed as unchecked. */
 #define SCRAPES_MAX 64
 
-/* A sample with the memory that it borrows. The history and checkups share it. */
-struct record {
+/* A sample with the memory that it borrows. The history and samplings share it. */
+struct shared_sample {
     size_t refs;
     struct arena arena;
     struct survey *survey;
@@ -36,100 +43,105 @@ struct monitor {
     size_t given_count;
     bool skips_verification;
     bool has_password;
+    /* This program runs on a member's host: see monitor_use_local_list(). */
     bool is_on_member_host;
     const char *login_error;
-    bool wants_reported_metrics;         /* A member has sent its Report, but no /metrics. */
-    struct record *history[HISTORY_MAX]; /* The oldest is first. */
+    /* A member's /metrics was unreachable, so surveys request the metrics over gRPC too. */
+    bool wants_reported_metrics;
+    struct shared_sample *history[HISTORY_MAX]; /* The oldest is first. */
     size_t count;
 };
 
+/* The HTTP requests of one sampling to one endpoint. */
 struct scrape {
     const char *endpoint;
-    size_t copy;   /* A load balancer gets several requests, which are numbered from 0. */
-    bool is_extra; /* The endpoint is one of options.metrics_urls. */
-    bool is_peer;  /* It is a peer URL, and only the connection matters. */
-    struct fetch fetch;
+    size_t request_index; /* A load balancer gets several requests, which are numbered from 0. */
+    bool is_metrics_url;  /* The endpoint is one of options.metrics_urls. */
+    bool is_peer_url;     /* It is a peer URL, and only the connection matters. */
+    struct fetch fetch;   /* GET /metrics, or /version at a peer URL */
     bool wants_health;
-    struct fetch health;
-    struct fetch bootstrap;           /* It accompanies `health` at an extra endpoint. */
+    struct fetch health;    /* GET /health, if wants_health */
+    struct fetch bootstrap; /* GET /readyz/bootstrap, if wants_health and is_metrics_url */
     const struct exposition *metrics; /* It is NULL until all have ended, and after a failure. */
 };
 
-struct checkup {
+struct sampling {
     struct monitor *monitor;
-    struct checkup_options options;
-    struct record *record;
+    struct sampling_options options;
+    struct shared_sample *shared_sample;
     struct scrape *scrapes[SCRAPES_MAX];
     size_t scrape_count;
     struct timer survey_late;
     struct task advance;
-    struct checkup_result result;
+    struct sampling_result result;
 };
 
-static void record_unref(struct record *record)
+static void shared_sample_unref(struct shared_sample *shared_sample)
 {
-    ASSERT(record->refs > 0);
-    if (--record->refs == 0) {
-        survey_free(&record->survey);
-        arena_fini(&record->arena);
-        mem_free(record);
+    ASSERT(shared_sample->refs > 0);
+    if (--shared_sample->refs == 0) {
+        survey_free(&shared_sample->survey);
+        arena_fini(&shared_sample->arena);
+        mem_free(shared_sample);
     }
 }
 
 /* ---- scraping -------------------------------------------------------------------------------- */
 
-static void checkup_wake(struct checkup *checkup)
+static void sampling_wake(struct sampling *sampling)
 {
-    loop_task_add(checkup->monitor->loop, LOOP_STEP, &checkup->advance);
+    loop_task_add(sampling->monitor->loop, LOOP_STEP, &sampling->advance);
 }
 
-static void checkup_on_scraped(struct fetch *fetch)
+static void sampling_on_scraped(struct fetch *fetch)
 {
-    checkup_wake(fetch->ctx);
+    sampling_wake(fetch->ctx);
 }
 
-static const struct scrape *find_scrape(const struct checkup *checkup, const char *endpoint,
-                                        size_t copy)
+static const struct scrape *find_scrape(const struct sampling *sampling, const char *endpoint,
+                                        size_t request_index)
 {
-    for (size_t i = 0; i < checkup->scrape_count; i++) {
-        if (strcmp(checkup->scrapes[i]->endpoint, endpoint) == 0 &&
-            checkup->scrapes[i]->copy == copy) {
-            return checkup->scrapes[i];
+    for (size_t i = 0; i < sampling->scrape_count; i++) {
+        if (strcmp(sampling->scrapes[i]->endpoint, endpoint) == 0 &&
+            sampling->scrapes[i]->request_index == request_index) {
+            return sampling->scrapes[i];
         }
     }
     return NULL;
 }
 
-static void start_scrape(struct checkup *checkup, struct scrape wanted, uint64_t timeout_ns)
+/* Starts the requests that `wanted` describes, unless this sampling has already started them. */
+static void start_scrape(struct sampling *sampling, struct scrape wanted, uint64_t timeout_ns)
 {
-    const struct monitor *monitor = checkup->monitor;
-    struct arena *arena = &checkup->record->arena;
-    if (checkup->scrape_count == SCRAPES_MAX ||
-        find_scrape(checkup, wanted.endpoint, wanted.copy) != NULL) {
+    const struct monitor *monitor = sampling->monitor;
+    struct arena *arena = &sampling->shared_sample->arena;
+    if (sampling->scrape_count == SCRAPES_MAX ||
+        find_scrape(sampling, wanted.endpoint, wanted.request_index) != NULL) {
         return;
     }
     struct scrape *scrape = ARENA_NEW(arena, struct scrape);
     *scrape = wanted;
     scrape->endpoint = arena_printf(arena, "%s", wanted.endpoint);
-    scrape->fetch.done = scrape->health.done = scrape->bootstrap.done = checkup_on_scraped;
-    scrape->fetch.ctx = scrape->health.ctx = scrape->bootstrap.ctx = checkup;
+    scrape->fetch.done = scrape->health.done = scrape->bootstrap.done = sampling_on_scraped;
+    scrape->fetch.ctx = scrape->health.ctx = scrape->bootstrap.ctx = sampling;
     scrape->health.accepts_unavailable = scrape->bootstrap.accepts_unavailable = true;
-    checkup->scrapes[checkup->scrape_count++] = scrape;
+    sampling->scrapes[sampling->scrape_count++] = scrape;
     fetch_start(&scrape->fetch, monitor->env, monitor->surveyor, scrape->endpoint,
-                scrape->is_peer ? "/version" : "/metrics", timeout_ns);
+                scrape->is_peer_url ? "/version" : "/metrics", timeout_ns);
     if (scrape->wants_health) {
         fetch_start(&scrape->health, monitor->env, monitor->surveyor, scrape->endpoint,
                     monitor->options.is_thorough ? "/health" : "/health?serializable=true",
                     timeout_ns);
     }
-    if (scrape->wants_health && scrape->is_extra) {
+    if (scrape->wants_health && scrape->is_metrics_url) {
         fetch_start(&scrape->bootstrap, monitor->env, monitor->surveyor, scrape->endpoint,
                     "/readyz/bootstrap", timeout_ns);
     }
 }
 
 /* Returns the number of earlier members that have responded at the same endpoint. */
-static size_t count_sharing(const struct health *health, const struct health_member *row)
+static size_t count_earlier_at_endpoint(const struct health *health,
+                                        const struct health_member *row)
 {
     size_t count = 0;
     for (const struct health_member *other = health->members; other != row; other++) {
@@ -141,7 +153,7 @@ static size_t count_sharing(const struct health *health, const struct health_mem
 
 /* Returns true if the row is at this endpoint. The row of a member that does not respond has its advertised URL,
  * whose scheme the endpoint may omit. */
-static bool is_at(const struct health_member *row, const char *endpoint)
+static bool is_at_endpoint(const struct health_member *row, const char *endpoint)
 {
     const char *url = row->probe->endpoint;
     const char *separator = strstr(url, "://");
@@ -149,28 +161,28 @@ static bool is_at(const struct health_member *row, const char *endpoint)
            (row->status == NULL && separator != NULL && strcmp(separator + 3, endpoint) == 0);
 }
 
-/* Returns true if the endpoint belongs to no member. Without a member list, every endpoint has a row. */
-static bool is_stray(const struct health *health, const char *endpoint)
+/* Returns true if the member list is known, and the endpoint belongs to none of its members. */
+static bool is_unlisted_endpoint(const struct health *health, const char *endpoint)
 {
     for (size_t i = 0; i < health->count; i++) {
-        if (health->members[i].probe != NULL && is_at(&health->members[i], endpoint)) {
+        if (health->members[i].probe != NULL && is_at_endpoint(&health->members[i], endpoint)) {
             return false;
         }
     }
     return health->is_complete;
 }
 
-/* Returns true if the member is worth scraping. A member that has not applied the login cannot accept its token, and
- * so may only seem to be down. */
+/* Returns true if the member is worth scraping. With a password, even a member that seems down may be: it rejects
+ * the token if it has not yet applied the login. */
 static bool may_have_metrics(const struct monitor *monitor, const struct health_member *row)
 {
     return row->state != HEALTH_MEMBER_DOWN ||
            (monitor->has_password && monitor->options.is_thorough && !row->probe->is_refused);
 }
 
-/* Returns true if the member's peer URL should be tested. The member logs that connection as rejected, so the test
- * is a last resort. The previous metrics decide, because a member that has not rejoined since its start may not
- * report to the survey that it has no leader. */
+/* Returns true if this host is a member's, and the listed member had no leader according to its previous metrics.
+ * Testing a peer URL is a last resort, because the member logs the connection as rejected. The metrics are used
+ * because a member that has not rejoined since its start may not respond to the survey. */
 static bool should_test_peer_url(const struct monitor *monitor, const Etcdserverpb__Member *listed)
 {
     if (!monitor->is_on_member_host || monitor->count == 0 || listed->n_peerurls == 0) {
@@ -183,36 +195,36 @@ static bool should_test_peer_url(const struct monitor *monitor, const Etcdserver
 
 /* Starts all scrapes. If no member has returned a status, /health is fetched too: it needs no login, but names only
  * one alarm. */
-static void scrape_members(struct checkup *checkup, const struct health *health,
+static void scrape_members(struct sampling *sampling, const struct health *health,
                            uint64_t timeout_ns)
 {
-    const struct monitor_options *options = &checkup->monitor->options;
-    struct scrape wanted = {.is_extra = true, .wants_health = true};
+    const struct monitor_options *options = &sampling->monitor->options;
+    struct scrape wanted = {.is_metrics_url = true, .wants_health = true};
     for (size_t i = 0; i < health->count; i++) {
         wanted.wants_health = wanted.wants_health && health->members[i].status == NULL;
     }
     for (size_t i = 0; i < options->metrics_url_count; i++) {
         wanted.endpoint = options->metrics_urls[i];
-        start_scrape(checkup, wanted, timeout_ns);
+        start_scrape(sampling, wanted, timeout_ns);
     }
-    wanted.is_extra = false;
+    wanted.is_metrics_url = false;
     for (size_t i = 0; i < health->count; i++) {
         const struct health_member *row = &health->members[i];
-        if (row->probe != NULL && !row->is_foreign && may_have_metrics(checkup->monitor, row)) {
+        if (row->probe != NULL && !row->is_foreign && may_have_metrics(sampling->monitor, row)) {
             wanted.endpoint = row->probe->endpoint;
-            wanted.copy = count_sharing(health, row);
-            start_scrape(checkup, wanted, timeout_ns);
+            wanted.request_index = count_earlier_at_endpoint(health, row);
+            start_scrape(sampling, wanted, timeout_ns);
         }
-        if (wanted.wants_health && should_test_peer_url(checkup->monitor, row->member)) {
-            start_scrape(checkup,
-                         (struct scrape){.endpoint = row->member->peerurls[0], .is_peer = true},
+        if (wanted.wants_health && should_test_peer_url(sampling->monitor, row->member)) {
+            start_scrape(sampling,
+                         (struct scrape){.endpoint = row->member->peerurls[0], .is_peer_url = true},
                          timeout_ns);
         }
     }
-    for (size_t i = 0; i < checkup->monitor->given_count; i++) {
-        const char *endpoint = checkup->monitor->given[i];
-        if (is_stray(health, endpoint)) {
-            start_scrape(checkup, (struct scrape){.endpoint = endpoint}, timeout_ns);
+    for (size_t i = 0; i < sampling->monitor->given_count; i++) {
+        const char *endpoint = sampling->monitor->given[i];
+        if (is_unlisted_endpoint(health, endpoint)) {
+            start_scrape(sampling, (struct scrape){.endpoint = endpoint}, timeout_ns);
         }
     }
 }
@@ -225,29 +237,29 @@ static uint64_t scraped_member(const struct scrape *scrape)
 }
 
 /* Returns the first scrape that has this member's ID, else that of its endpoint, else NULL. */
-static const struct scrape *scrape_of(const struct checkup *checkup,
+static const struct scrape *scrape_of(const struct sampling *sampling,
                                       const struct member_sample *member)
 {
     const struct health_probe *probe = member->health->probe;
-    for (size_t i = 0; i < checkup->scrape_count && member->id != 0; i++) {
-        if (scraped_member(checkup->scrapes[i]) == member->id) {
-            return checkup->scrapes[i];
+    for (size_t i = 0; i < sampling->scrape_count && member->id != 0; i++) {
+        if (scraped_member(sampling->scrapes[i]) == member->id) {
+            return sampling->scrapes[i];
         }
     }
-    return probe == NULL ? NULL : find_scrape(checkup, probe->endpoint, 0);
+    return probe == NULL ? NULL : find_scrape(sampling, probe->endpoint, 0);
 }
 
 /* Returns why the member has no metrics, given the reason of its endpoint. */
-static const char *explain_no_metrics(struct checkup *checkup, const struct member_sample *member,
+static const char *explain_no_metrics(struct sampling *sampling, const struct member_sample *member,
                                       const char *reason)
 {
-    if (checkup->monitor->options.metrics_url_count == 0) {
+    if (sampling->monitor->options.metrics_url_count == 0) {
         return reason;
     }
-    for (size_t i = 0; i < checkup->scrape_count; i++) {
-        const struct scrape *scrape = checkup->scrapes[i];
-        if (scrape->is_extra && scrape->fetch.why.text[0] != 0) {
-            return arena_printf(&checkup->record->arena, "%s: %s", scrape->endpoint,
+    for (size_t i = 0; i < sampling->scrape_count; i++) {
+        const struct scrape *scrape = sampling->scrapes[i];
+        if (scrape->is_metrics_url && scrape->fetch.why.text[0] != 0) {
+            return arena_printf(&sampling->shared_sample->arena, "%s: %s", scrape->endpoint,
                                 scrape->fetch.why.text);
         }
     }
@@ -257,26 +269,26 @@ static const char *explain_no_metrics(struct checkup *checkup, const struct memb
 
 /* Assigns scraped metrics to the member. Behind a proxy or a load balancer they may be another server's, so the ID
  * in them is checked. */
-static void take_metrics(struct checkup *checkup, struct member_sample *member)
+static void assign_scraped_metrics(struct sampling *sampling, struct member_sample *member)
 {
-    const struct scrape *scrape = scrape_of(checkup, member);
+    const struct scrape *scrape = scrape_of(sampling, member);
     if (scrape == NULL || scrape->fetch.why.text[0] != 0) {
         member->metrics_error = explain_no_metrics(
-            checkup, member, scrape == NULL ? "they were not requested" : scrape->fetch.why.text);
+            sampling, member, scrape == NULL ? "they were not requested" : scrape->fetch.why.text);
         return;
     }
     uint64_t id = scraped_member(scrape);
     if (id == 0 || (member->id != 0 && id != member->id) || member->health->is_foreign) {
         member->metrics_error =
-            explain_no_metrics(checkup, member, "the endpoint returns those of another server");
+            explain_no_metrics(sampling, member, "the endpoint returns those of another server");
         return;
     }
     const struct health_probe *probe = member->health->probe;
-    const struct scrape *own = probe == NULL ? NULL : find_scrape(checkup, probe->endpoint, 0);
+    const struct scrape *own = probe == NULL ? NULL : find_scrape(sampling, probe->endpoint, 0);
     member->serves_http = own != NULL && scraped_member(own) == id;
     member->id = id;
     member->metrics = scrape->metrics;
-    member->metrics_url = scrape->is_extra ? scrape->endpoint : NULL;
+    member->metrics_url = scrape->is_metrics_url ? scrape->endpoint : NULL;
     member->scraped_at = scrape->fetch.received_at;
     member->clock_min = scrape->fetch.clock_min;
     member->clock_max = scrape->fetch.clock_max;
@@ -285,25 +297,25 @@ static void take_metrics(struct checkup *checkup, struct member_sample *member)
         member->health_error = scrape->health.why.text;
     } else if (scrape->health.body.len > 0) {
         member->health_text =
-            arena_strndup(&checkup->record->arena, (const char *)scrape->health.body.data,
+            arena_strndup(&sampling->shared_sample->arena, (const char *)scrape->health.body.data,
                           scrape->health.body.len);
     }
 }
 
-/* Falls back to the metrics in the member's Report. A Report includes them only on request, because it is not
- * compressed. */
-static void take_reported_metrics(struct checkup *checkup, struct member_sample *member)
+/* Falls back to the metrics in the member's Report, etcd.c's extended status response. A Report includes them only
+ * on request, because it is not compressed, so the first time this only enables that request. */
+static void assign_reported_metrics(struct sampling *sampling, struct member_sample *member)
 {
     const Etcdcpb__Evidence *evidence = member_evidence(member);
     if (member->metrics != NULL || evidence == NULL) {
         return;
     }
-    if (!checkup->monitor->wants_reported_metrics) {
-        checkup->monitor->wants_reported_metrics = true;
-        checkup->result.may_see_more = true;
+    if (!sampling->monitor->wants_reported_metrics) {
+        sampling->monitor->wants_reported_metrics = true;
+        sampling->result.may_see_more = true;
     }
     if (evidence->metrics.len > 0) {
-        member->metrics = exposition_parse(&checkup->record->arena,
+        member->metrics = exposition_parse(&sampling->shared_sample->arena,
                                            slice_of(evidence->metrics.data, evidence->metrics.len));
         member->scraped_at = member->health->probe->responded_at;
         member->clock_min = member->clock_max = NAN;
@@ -312,34 +324,36 @@ static void take_reported_metrics(struct checkup *checkup, struct member_sample 
 
 /* Lists the given endpoints that belong to no member and have a known connection error. Other errors may come from a
  * second name of a member whose gRPC port serves no HTTP. */
-static const char *list_dead_endpoints(struct checkup *checkup)
+static const char *list_dead_endpoints(struct sampling *sampling)
 {
     const char *list = NULL;
-    for (size_t i = 0; i < checkup->monitor->given_count; i++) {
-        const char *endpoint = checkup->monitor->given[i];
-        const struct scrape *scrape = find_scrape(checkup, endpoint, 0);
+    for (size_t i = 0; i < sampling->monitor->given_count; i++) {
+        const char *endpoint = sampling->monitor->given[i];
+        const struct scrape *scrape = find_scrape(sampling, endpoint, 0);
         const char *error = scrape == NULL ? "" : scrape->fetch.why.text;
-        if (is_stray(&checkup->result.survey->health, endpoint) &&
+        if (is_unlisted_endpoint(&sampling->result.survey->health, endpoint) &&
             conn_error_of(error) != CONN_ERROR_UNKNOWN) {
-            list = arena_printf(&checkup->record->arena, "%s%s%s: %s", list == NULL ? "" : list,
-                                list == NULL ? "" : "; ", endpoint, error);
+            list =
+                arena_printf(&sampling->shared_sample->arena, "%s%s%s: %s",
+                             list == NULL ? "" : list, list == NULL ? "" : "; ", endpoint, error);
         }
     }
     return list;
 }
 
-static void list_listeners(const struct checkup *checkup, struct sample *sample)
+/* Stores the responses of --metrics-urls in the sample, whether or not they match a known member. */
+static void list_listeners(const struct sampling *sampling, struct sample *sample)
 {
     struct member_sample *list =
-        arena_zalloc(&checkup->record->arena, (checkup->scrape_count + 1) * sizeof(*list));
-    for (size_t i = 0; i < checkup->scrape_count; i++) {
-        const struct scrape *scrape = checkup->scrapes[i];
-        if (scrape->is_extra && scrape->metrics != NULL) {
+        arena_zalloc(&sampling->shared_sample->arena, (sampling->scrape_count + 1) * sizeof(*list));
+    for (size_t i = 0; i < sampling->scrape_count; i++) {
+        const struct scrape *scrape = sampling->scrapes[i];
+        if (scrape->is_metrics_url && scrape->metrics != NULL) {
             list[sample->listener_count++] = (struct member_sample){
                 .name = scrape->endpoint,
                 .metrics = scrape->metrics,
-                .health_text = arena_printf(&checkup->record->arena, "%.2000s",
-                                            buf_cstr(&checkup->scrapes[i]->bootstrap.body))};
+                .health_text = arena_printf(&sampling->shared_sample->arena, "%.2000s",
+                                            buf_cstr(&sampling->scrapes[i]->bootstrap.body))};
         }
     }
     sample->listeners = list;
@@ -367,14 +381,14 @@ static bool have_no_common_member(const struct exposition *a, const struct expos
 
 /* Returns a given endpoint of another cluster, judged by the member lists in the metrics, or NULL. A token is valid
  * in one cluster only, so the other may return no status with its ID. The smaller cluster counts as foreign. */
-static const char *find_foreign_by_metrics(const struct checkup *checkup)
+static const char *find_foreign_by_metrics(const struct sampling *sampling)
 {
-    for (size_t i = checkup->scrape_count; i-- > 0;) {
-        const struct scrape *one = checkup->scrapes[i];
-        for (size_t k = 0; k < checkup->scrape_count && is_given(checkup->monitor, one->endpoint);
+    for (size_t i = sampling->scrape_count; i-- > 0;) {
+        const struct scrape *one = sampling->scrapes[i];
+        for (size_t k = 0; k < sampling->scrape_count && is_given(sampling->monitor, one->endpoint);
              k++) {
-            const struct scrape *other = checkup->scrapes[k];
-            if (is_given(checkup->monitor, other->endpoint) &&
+            const struct scrape *other = sampling->scrapes[k];
+            if (is_given(sampling->monitor, other->endpoint) &&
                 have_no_common_member(one->metrics, other->metrics) &&
                 exposition_sum(one->metrics, KNOWN_PEERS) <=
                     exposition_sum(other->metrics, KNOWN_PEERS)) {
@@ -385,11 +399,13 @@ static const char *find_foreign_by_metrics(const struct checkup *checkup)
     return NULL;
 }
 
-static const char *peer_url_error(const struct checkup *checkup, const Etcdserverpb__Member *listed)
+/* Returns why the test of the member's peer URL failed, "" if it passed, or NULL if there was none. */
+static const char *peer_url_error(const struct sampling *sampling,
+                                  const Etcdserverpb__Member *listed)
 {
     const struct scrape *scrape =
-        listed->n_peerurls == 0 ? NULL : find_scrape(checkup, listed->peerurls[0], 0);
-    return scrape != NULL && scrape->is_peer ? scrape->fetch.why.text : NULL;
+        listed->n_peerurls == 0 ? NULL : find_scrape(sampling, listed->peerurls[0], 0);
+    return scrape != NULL && scrape->is_peer_url ? scrape->fetch.why.text : NULL;
 }
 
 static int compare_members(const void *left, const void *right)
@@ -400,15 +416,15 @@ static int compare_members(const void *left, const void *right)
     return order != 0 ? order : THREE_WAY(a->id, b->id);
 }
 
-static void make_sample(struct checkup *checkup)
+static void make_sample(struct sampling *sampling)
 {
-    const struct survey_result *survey = checkup->result.survey;
-    struct arena *arena = &checkup->record->arena;
-    struct sample *sample = &checkup->record->sample;
+    const struct survey_result *survey = sampling->result.survey;
+    struct arena *arena = &sampling->shared_sample->arena;
+    struct sample *sample = &sampling->shared_sample->sample;
     struct member_sample *members =
         arena_zalloc(arena, (survey->health.count + 1) * sizeof(*members));
-    for (size_t i = 0; i < checkup->scrape_count; i++) {
-        struct scrape *scrape = checkup->scrapes[i];
+    for (size_t i = 0; i < sampling->scrape_count; i++) {
+        struct scrape *scrape = sampling->scrapes[i];
         if (scrape->fetch.why.text[0] == 0) {
             scrape->metrics = exposition_parse(arena, buf_slice(&scrape->fetch.body));
         }
@@ -421,41 +437,41 @@ static void make_sample(struct checkup *checkup)
                               ? row->probe->endpoint
                               : arena_printf(arena, "%llx", (unsigned long long)row->member->id);
         members[i].is_given =
-            row->probe != NULL && is_given(checkup->monitor, row->probe->endpoint);
-        take_metrics(checkup, &members[i]);
-        take_reported_metrics(checkup, &members[i]);
-        members[i].peer_url_error = peer_url_error(checkup, row->member);
+            row->probe != NULL && is_given(sampling->monitor, row->probe->endpoint);
+        assign_scraped_metrics(sampling, &members[i]);
+        assign_reported_metrics(sampling, &members[i]);
+        members[i].peer_url_error = peer_url_error(sampling, row->member);
         if (row->status != NULL || (row->probe != NULL && row->probe->is_denied)) {
-            checkup->monitor->login_error = NULL;
+            sampling->monitor->login_error = NULL;
         }
     }
     qsort(members, survey->health.count, sizeof(*members), compare_members);
-    sample->ended = env_now_mono(checkup->monitor->env);
-    sample->wall = (double)env_now_wall(checkup->monitor->env) / (double)NS_PER_SEC;
+    sample->ended = env_now_mono(sampling->monitor->env);
+    sample->wall = (double)env_now_wall(sampling->monitor->env) / (double)NS_PER_SEC;
     sample->health = &survey->health;
     sample->error = survey->error;
     sample->foreign_endpoint = survey->foreign_endpoint != NULL ? survey->foreign_endpoint
-                                                                : find_foreign_by_metrics(checkup);
-    sample->login_error = checkup->monitor->login_error;
-    sample->skips_verification = checkup->monitor->skips_verification;
-    sample->dead_endpoints = list_dead_endpoints(checkup);
-    list_listeners(checkup, sample);
+                                                                : find_foreign_by_metrics(sampling);
+    sample->login_error = sampling->monitor->login_error;
+    sample->skips_verification = sampling->monitor->skips_verification;
+    sample->dead_endpoints = list_dead_endpoints(sampling);
+    list_listeners(sampling, sample);
     sample->members = members;
     sample->count = survey->health.count;
-    sample->is_thorough = checkup->monitor->options.is_thorough;
+    sample->is_thorough = sampling->monitor->options.is_thorough;
 }
 
 static void drop_oldest(struct monitor *monitor)
 {
-    record_unref(monitor->history[0]);
+    shared_sample_unref(monitor->history[0]);
     monitor->count--;
     for (size_t i = 0; i < monitor->count; i++) {
         monitor->history[i] = monitor->history[i + 1];
     }
 }
 
-/* A sample stays until the next one is old enough to begin the window. After a long pause it is too old to say
- * anything about the present, or to prove that a condition has lasted. */
+/* Drops the oldest samples: to make room, if the next one is old enough to begin the window, or if they are over
+ * four windows old, as after a pause, and so say nothing about the present. */
 static void trim_history(struct monitor *monitor, const struct sample *now)
 {
     uint64_t window = monitor->options.window_ns;
@@ -466,43 +482,45 @@ static void trim_history(struct monitor *monitor, const struct sample *now)
     }
 }
 
-static void evaluate(struct checkup *checkup)
+/* Runs the rules, and adds the new sample to the history unless it is too close to the previous one. */
+static void evaluate(struct sampling *sampling)
 {
-    struct monitor *monitor = checkup->monitor;
-    struct record *record = checkup->record;
+    struct monitor *monitor = sampling->monitor;
+    struct shared_sample *shared_sample = sampling->shared_sample;
     const struct sample *samples[HISTORY_MAX];
-    trim_history(monitor, &record->sample);
+    trim_history(monitor, &shared_sample->sample);
     for (size_t i = 0; i < monitor->count; i++) {
         samples[i] = &monitor->history[i]->sample;
     }
-    samples[monitor->count] = &record->sample;
-    checkup->result.diagnosis =
-        diagnosis_evaluate(&record->arena, samples, monitor->count + 1, monitor->options.backup);
-    if (monitor->count == 0 || record->sample.ended - samples[monitor->count - 1]->ended >=
+    samples[monitor->count] = &shared_sample->sample;
+    sampling->result.diagnosis = diagnosis_evaluate(&shared_sample->arena, samples,
+                                                    monitor->count + 1, monitor->options.backup);
+    if (monitor->count == 0 || shared_sample->sample.ended - samples[monitor->count - 1]->ended >=
                                    monitor->options.window_ns / (HISTORY_MAX - 2)) {
-        record->refs++;
-        monitor->history[monitor->count++] = record;
+        shared_sample->refs++;
+        monitor->history[monitor->count++] = shared_sample;
     }
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static void end_scrapes(struct checkup *checkup)
+static void end_scrapes(struct sampling *sampling)
 {
-    while (checkup->scrape_count > 0) {
-        struct scrape *scrape = checkup->scrapes[--checkup->scrape_count];
+    while (sampling->scrape_count > 0) {
+        struct scrape *scrape = sampling->scrapes[--sampling->scrape_count];
         fetch_fini(&scrape->fetch);
         fetch_fini(&scrape->health);
         fetch_fini(&scrape->bootstrap);
     }
 }
 
-static void checkup_advance(struct task *task)
+/* Completes the sampling once the survey and all scrapes have ended. */
+static void sampling_advance(struct task *task)
 {
-    struct checkup *checkup = CONTAINER_OF(task, struct checkup, advance);
-    bool is_waiting = checkup->result.survey == NULL;
-    for (size_t i = 0; i < checkup->scrape_count; i++) {
-        const struct scrape *scrape = checkup->scrapes[i];
+    struct sampling *sampling = CONTAINER_OF(task, struct sampling, advance);
+    bool is_waiting = sampling->result.survey == NULL;
+    for (size_t i = 0; i < sampling->scrape_count; i++) {
+        const struct scrape *scrape = sampling->scrapes[i];
         is_waiting = is_waiting || !scrape->fetch.is_done ||
                      (scrape->wants_health && !scrape->health.is_done) ||
                      scrape->bootstrap.call != NULL;
@@ -510,37 +528,37 @@ static void checkup_advance(struct task *task)
     if (is_waiting) {
         return;
     }
-    make_sample(checkup);
-    end_scrapes(checkup);
-    evaluate(checkup);
-    checkup->options.done(checkup->options.ctx, &checkup->result);
+    make_sample(sampling);
+    end_scrapes(sampling);
+    evaluate(sampling);
+    sampling->options.done(sampling->options.ctx, &sampling->result);
 }
 
-static void checkup_on_survey(void *ctx, const struct survey_result *result)
+static void sampling_on_survey(void *ctx, const struct survey_result *result)
 {
-    struct checkup *checkup = ctx;
-    checkup->result.survey = result;
-    checkup->result.sample = &checkup->record->sample;
-    checkup->result.may_see_more = result->may_reach_more;
-    timer_stop(checkup->monitor->loop, &checkup->survey_late);
-    scrape_members(checkup, &result->health, checkup->options.timeout_ns);
-    checkup_wake(checkup);
+    struct sampling *sampling = ctx;
+    sampling->result.survey = result;
+    sampling->result.sample = &sampling->shared_sample->sample;
+    sampling->result.may_see_more = result->may_reach_more;
+    timer_stop(sampling->monitor->loop, &sampling->survey_late);
+    scrape_members(sampling, &result->health, sampling->options.timeout_ns);
+    sampling_wake(sampling);
 }
 
-static void checkup_on_survey_late(struct timer *timer)
+static void sampling_on_survey_late(struct timer *timer)
 {
-    struct checkup *checkup = CONTAINER_OF(timer, struct checkup, survey_late);
-    const struct monitor *monitor = checkup->monitor;
-    uint64_t timeout_ns = checkup->options.timeout_ns;
+    struct sampling *sampling = CONTAINER_OF(timer, struct sampling, survey_late);
+    const struct monitor *monitor = sampling->monitor;
+    uint64_t timeout_ns = sampling->options.timeout_ns;
     if (monitor->count > 0) {
-        scrape_members(checkup, monitor->history[monitor->count - 1]->sample.health,
+        scrape_members(sampling, monitor->history[monitor->count - 1]->sample.health,
                        timeout_ns - timeout_ns / LATE_DIVISOR);
     }
 }
 
-struct checkup *checkup_start(struct monitor *monitor, const struct checkup_options *options)
+struct sampling *sampling_start(struct monitor *monitor, const struct sampling_options *options)
 {
-    struct checkup *checkup = NEW(struct checkup);
+    struct sampling *sampling = NEW(struct sampling);
     const struct survey_options survey = {.timeout_ns = options->timeout_ns,
                                           .wants_usage = options->wants_usage,
                                           .wants_alarms = options->wants_alarms,
@@ -548,31 +566,31 @@ struct checkup *checkup_start(struct monitor *monitor, const struct checkup_opti
                                           .wants_metrics = monitor->wants_reported_metrics,
                                           .wants_settings = monitor->options.wants_settings,
                                           .is_thorough = monitor->options.is_thorough,
-                                          .done = checkup_on_survey,
-                                          .ctx = checkup};
-    checkup->monitor = monitor;
-    checkup->options = *options;
-    checkup->record = NEW(struct record);
-    checkup->record->refs = 1;
-    checkup->record->sample.began = env_now_mono(monitor->env);
-    arena_init(&checkup->record->arena);
-    task_init(&checkup->advance, checkup_advance);
-    checkup->record->survey = survey_start(monitor->surveyor, &survey);
-    timer_init(&checkup->survey_late, checkup_on_survey_late);
-    timer_start(monitor->loop, &checkup->survey_late,
-                checkup->record->sample.began + options->timeout_ns / LATE_DIVISOR);
-    return checkup;
+                                          .done = sampling_on_survey,
+                                          .ctx = sampling};
+    sampling->monitor = monitor;
+    sampling->options = *options;
+    sampling->shared_sample = NEW(struct shared_sample);
+    sampling->shared_sample->refs = 1;
+    sampling->shared_sample->sample.began = env_now_mono(monitor->env);
+    arena_init(&sampling->shared_sample->arena);
+    task_init(&sampling->advance, sampling_advance);
+    sampling->shared_sample->survey = survey_start(monitor->surveyor, &survey);
+    timer_init(&sampling->survey_late, sampling_on_survey_late);
+    timer_start(monitor->loop, &sampling->survey_late,
+                sampling->shared_sample->sample.began + options->timeout_ns / LATE_DIVISOR);
+    return sampling;
 }
 
-void checkup_free(struct checkup **checkup)
+void sampling_free(struct sampling **sampling)
 {
-    if (*checkup != NULL) {
-        timer_stop((*checkup)->monitor->loop, &(*checkup)->survey_late);
-        end_scrapes(*checkup);
-        loop_task_remove(&(*checkup)->advance);
-        record_unref((*checkup)->record);
-        mem_free(*checkup);
-        *checkup = NULL;
+    if (*sampling != NULL) {
+        timer_stop((*sampling)->monitor->loop, &(*sampling)->survey_late);
+        end_scrapes(*sampling);
+        loop_task_remove(&(*sampling)->advance);
+        shared_sample_unref((*sampling)->shared_sample);
+        mem_free(*sampling);
+        *sampling = NULL;
     }
 }
 

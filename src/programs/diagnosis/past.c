@@ -1,7 +1,8 @@
-/* Reports events of the last 15 minutes, from the gauges of server/recent.h, which need no login. */
+/* Reports events of the last 15 minutes, such as disk stalls, for the health rules. An etcd.c member exports their
+ * count, longest duration and age per kind as gauges (server/recent.h), which need no login. */
 #include "programs/diagnosis/rules.h"
 
-/* Requests time out after about this long. One shorter event is only information. */
+/* An event of this length is serious even if it happened only once, because requests time out. */
 #define LONG_SECONDS 5.0
 
 static double gauge_of(const struct member_sample *member, const char *name, const char *kind)

@@ -1,8 +1,14 @@
 /* Helpers for the rules of rules.def, private to this directory.
  *
- * A rule calls rule_report() for what it finds, and rule_skip() for what it cannot judge. If it calls
- * neither, the check has passed. A finding is critical only if requests fail or are about to, or
- * data is at risk; a rolling restart must not cause one. */
+ * A rule examines a series of samples (sample.h), the "window"; e->now is the newest. A parameter `before` is the
+ * same member in an older sample, from which rates are computed. A "thorough" sample is one of `etcdctl diagnose`,
+ * not of a live display. A member's "evidence" is the part of etcd.c's extended status response (Report) that has
+ * its recent warnings, client errors and peer link errors. A missing metric is NAN, which fails every comparison, so
+ * `!(x > 0)` is also true if x is unknown.
+ *
+ * A rule calls rule_report() for what it finds, and rule_skip() for what it cannot check. If it calls neither, the
+ * check has passed. A finding is critical only if requests fail or are about to, or data is at risk; a rolling
+ * restart must not cause one. */
 #ifndef DIAGNOSIS_RULES_H
 #define DIAGNOSIS_RULES_H
 

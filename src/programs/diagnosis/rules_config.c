@@ -1,4 +1,5 @@
-/* Rules about certificates, versions and settings. */
+/* Health rules about certificates, advertised URLs, versions and settings. rules.def lists the rule_*() functions,
+ * and rules.h explains the terms and helpers. */
 #include "programs/diagnosis/rules.h"
 
 #include "base/replica_id.h"
@@ -6,39 +7,40 @@
 #include "base/text/url.h"
 #include "base/version.h"
 
-#define EXPIRY_WARNING (30 * DAY)
+#define EXPIRY_WARNING_SECONDS (30 * DAY)
 #define EXPIRY_METRIC "etcdc_tls_certificate_expiry_timestamp_seconds"
 #define START_METRIC "etcdc_tls_certificate_start_timestamp_seconds"
 #define GENERATED_METRIC "etcdc_tls_generated_certificate_expiry_timestamp_seconds"
 /* Issuers such as cert-manager renew a certificate when a third of its lifetime is left. */
-#define OVERDUE_SHARE 0.25
+#define RENEWAL_OVERDUE_FRACTION 0.25
 #define SETTING_METRIC "etcdc_server_setting_info"
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
-/* Reports a certificate that has expired or expires soon. `excuse` is why connections may work without it, or "". */
+/* Reports a certificate that has expired or expires soon. `mitigation` is why connections may still work, or "". */
 static void check_expiry(struct evaluation *e, const struct member_sample *member, double expiry,
-                         const char *excuse, const char *what, const char *path)
+                         const char *mitigation, const char *what, const char *path)
 {
-    double left = expiry - e->now->wall;
+    double seconds_left = expiry - e->now->wall;
     struct buf date = {0};
-    if (!(left < EXPIRY_WARNING && expiry > (double)GO_SECONDS_MIN)) {
+    if (!(seconds_left < EXPIRY_WARNING_SECONDS && expiry > (double)GO_SECONDS_MIN)) {
         return;
     }
     go_format_date_time((int64_t)expiry, &date);
-    bool is_fault = left <= 0 && excuse[0] == 0;
+    bool is_fault = seconds_left <= 0 && mitigation[0] == 0;
     (is_fault ? rule_report : rule_report_risk)(
         e, is_fault ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
-        left <= 0 ? "a certificate has expired"
-                  : arena_printf(e->arena, "a certificate expires in %s", text_seconds(e, left)),
+        seconds_left <= 0
+            ? "a certificate has expired"
+            : arena_printf(e->arena, "a certificate expires in %s", text_seconds(e, seconds_left)),
         text_clauses(e, arena_printf(e->arena, "%s is valid until %sZ", what, buf_cstr(&date)),
-                     excuse),
+                     mitigation),
         arena_printf(e->arena, "openssl storeutl -noout -text -certs %s",
                      text_for_shell(path, "FILE")));
     buf_fini(&date);
 }
 
-/* After a rotation, a CA file may still contain the old CA. */
+/* Returns true if the CA's file also has a valid CA that expires later, as after a rotation. */
 static bool has_later_ca(const struct evaluation *e, const struct member_sample *member,
                          const struct series *ca)
 {
@@ -53,29 +55,30 @@ static bool has_later_ca(const struct evaluation *e, const struct member_sample 
 }
 
 /* Returns true if it is too early to renew a certificate, however soon it expires. */
-static bool is_fresh(const struct evaluation *e, const struct member_sample *member,
-                     const struct series *expiry)
+static bool is_too_early_to_renew(const struct evaluation *e, const struct member_sample *member,
+                                  const struct series *expiry)
 {
     const struct series start = {.name = START_METRIC, .labels = expiry->labels};
     double lifetime = expiry->value - exposition_same(member->metrics, &start);
-    return lifetime > 0 && expiry->value - e->now->wall > OVERDUE_SHARE * lifetime;
+    return lifetime > 0 && expiry->value - e->now->wall > RENEWAL_OVERDUE_FRACTION * lifetime;
 }
 
-/* Checks the certificate that expires first, unless it is too early to renew it. `is_spare` selects the CAs that
- * have a later one in their file; otherwise all other certificates count. Returns the earliest expiry of the
- * selection. */
-static double check_exported(struct evaluation *e, const struct member_sample *member,
-                             bool is_spare)
+/* Reports the certificate in the member's metrics that expires first, unless it is too early to renew it.
+ * `wants_superseded` selects only the CAs that have a later one in their file, and otherwise all the rest. Returns
+ * the earliest expiry in the selection, or INFINITY. */
+static double check_exported_certificates(struct evaluation *e, const struct member_sample *member,
+                                          bool wants_superseded)
 {
     const struct series *first = NULL;
     double earliest = INFINITY;
     EXPOSITION_FOR_EACH (member->metrics, EXPIRY_METRIC, series) {
         bool is_ca = slice_eq_str(series_label(series, "kind"), "ca");
-        if ((is_ca && has_later_ca(e, member, series)) != is_spare) {
+        if ((is_ca && has_later_ca(e, member, series)) != wants_superseded) {
             continue;
         }
         earliest = MIN(series->value, earliest);
-        if ((first == NULL || series->value < first->value) && !is_fresh(e, member, series)) {
+        if ((first == NULL || series->value < first->value) &&
+            !is_too_early_to_renew(e, member, series)) {
             first = series;
         }
     }
@@ -84,7 +87,7 @@ static double check_exported(struct evaluation *e, const struct member_sample *m
     }
     const char *path = text_of(e, series_label(first, "path"));
     bool is_ca = slice_eq_str(series_label(first, "kind"), "ca");
-    check_expiry(e, member, first->value, is_spare ? "its file has a later one" : "",
+    check_expiry(e, member, first->value, wants_superseded ? "its file has a later one" : "",
                  arena_printf(e->arena, "the %s %s \"%s\" in %s",
                               text_of(e, series_label(first, "use")), is_ca ? "CA" : "certificate",
                               text_of(e, series_label(first, "subject")), path),
@@ -98,34 +101,38 @@ static bool has_tls_peers(const struct member_sample *member)
     return listed->n_peerurls > 0 && slice_starts(slice_str(listed->peerurls[0]), SLICE("https:"));
 }
 
+/* Checks the certificates that the member exports in its metrics, and the chain that its client URL presented. */
 static void check_certificates(struct evaluation *e, const struct member_sample *member)
 {
-    double needed = check_exported(e, member, false);
-    double spare = check_exported(e, member, true);
+    double in_use_expiry = check_exported_certificates(e, member, false);
+    double superseded_expiry = check_exported_certificates(e, member, true);
     double presented = (double)member->certificate_expiry;
     /* With --auto-tls, an expiry affects only the clients that were given the certificate as their CA. */
     bool is_harmless = false;
     EXPOSITION_FOR_EACH (member->metrics, GENERATED_METRIC, generated) {
         is_harmless = is_harmless || (generated->value == presented && e->now->skips_verification);
     }
-    if (presented != 0 && presented < needed && presented != spare && !is_harmless) {
+    /* Report the presented chain only if the exported certificates do not already account for its expiry. */
+    if (presented != 0 && presented < in_use_expiry && presented != superseded_expiry &&
+        !is_harmless) {
         check_expiry(e, member, presented,
                      e->now->skips_verification ? "that affects only clients that verify it" : "",
                      "the certificate chain of its client URL", "");
     }
-    if (isinf(needed) && isnan(member_metric(member, GENERATED_METRIC)) &&
+    if (isinf(in_use_expiry) && isnan(member_metric(member, GENERATED_METRIC)) &&
         (presented != 0 || has_tls_peers(member))) {
         rule_skip(e, member, "its peer certificates and trusted CAs are not exported");
     }
 }
 
-void rule_certificate(struct evaluation *e)
+void rule_certificate_expiry(struct evaluation *e)
 {
-    bool is_own = false;
+    bool is_client_cert_expired = false;
     FOR_EACH_MEMBER (e->now, member) {
-        is_own = is_own || member_conn_error(member) == CONN_ERROR_OWN_EXPIRED;
+        is_client_cert_expired =
+            is_client_cert_expired || member_conn_error(member) == CONN_ERROR_OWN_EXPIRED;
     }
-    if (is_own && e->now->health->state == HEALTH_UNKNOWN) {
+    if (is_client_cert_expired && e->now->health->state == HEALTH_UNKNOWN) {
         rule_report(e, SEVERITY_CRITICAL, NULL, "this client's certificate has expired",
                     "the server rejects the certificate of --cert, and may itself be healthy",
                     "openssl storeutl -noout -text -certs FILE");
@@ -158,7 +165,8 @@ void rule_certificate_usage(struct evaluation *e, const struct member_sample *me
     }
 }
 
-/* The finding ranks as a risk, so that it does not displace the cause of an outage. */
+/* Reports a member that accepts connections without a certificate although a setting requires one. The finding ranks
+ * as a risk, so that it does not displace the cause of an outage. */
 void rule_certificate_auth(struct evaluation *e, const struct member_sample *member)
 {
     const char *ports = NULL;
@@ -184,6 +192,7 @@ static bool is_peer_ca(const struct series *series)
            slice_eq_str(series_label(series, "use"), "peer");
 }
 
+/* Returns true if both members export their peer CAs, and have none in common. */
 static bool trust_different_cas(const struct member_sample *a, const struct member_sample *b)
 {
     bool have_cas = false;
@@ -275,7 +284,7 @@ void rule_client_urls(struct evaluation *e)
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
-/* Without metrics, the absence of other findings means almost nothing. */
+/* Reports that no running member has returned metrics, in which case the absence of findings means little. */
 void rule_no_metrics(struct evaluation *e)
 {
     const struct member_sample *running = NULL;
@@ -308,8 +317,9 @@ static bool is_equal(const char *a, const char *b)
 }
 
 /* Returns how the member differs from the most common value among the voters, or NULL. */
-static const char *difference(const struct evaluation *e, const struct member_sample *member,
-                              value_fn *value_of, const char *name)
+static const char *describe_difference(const struct evaluation *e,
+                                       const struct member_sample *member, value_fn *value_of,
+                                       const char *name)
 {
     const char **values = (const char **)arena_zalloc(e->arena, e->now->count * sizeof(*values));
     const char *own = value_of(e, member, name);
@@ -347,7 +357,7 @@ static const char *version_of(const struct evaluation *e, const struct member_sa
 }
 
 /* Returns true for an etcd.c learner whose voters all run upstream etcd (docs/getting-started/try-as-a-learner.md). */
-static bool is_on_trial(const struct evaluation *e, const struct member_sample *member)
+static bool is_trial_learner(const struct evaluation *e, const struct member_sample *member)
 {
     FOR_EACH_MEMBER (e->now, other) {
         if (member_is_voter(other) && member_is_etcdc(other)) {
@@ -357,13 +367,13 @@ static bool is_on_trial(const struct evaluation *e, const struct member_sample *
     return member_is_etcdc(member);
 }
 
-void rule_versions(struct evaluation *e)
+void rule_versions_differ(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
         const char *found = e->now->count > 1 && rule_has_metrics(e, member)
-                                ? difference(e, member, version_of, "")
+                                ? describe_difference(e, member, version_of, "")
                                 : NULL;
-        if (found != NULL && is_on_trial(e, member)) {
+        if (found != NULL && is_trial_learner(e, member)) {
             rule_report(e, SEVERITY_INFO, member, "a learner runs etcd.c in an upstream cluster",
                         arena_printf(e->arena, "it runs %s", found), "etcdctl endpoint compare");
         } else if (found != NULL) {
@@ -378,7 +388,7 @@ void rule_versions(struct evaluation *e)
 #define TESTED_MINOR 4
 #define TESTED_PATCH 23
 
-/* The status needs a login, and the metrics may be on another port, so either one suffices. */
+/* Returns the version from the metrics, or else from the status. Either may be unavailable. */
 static struct slice reported_version(const struct member_sample *member)
 {
     const struct health_probe *probe = member->health == NULL ? NULL : member->health->probe;
@@ -389,7 +399,7 @@ static struct slice reported_version(const struct member_sample *member)
     return probe != NULL && probe->status != NULL ? slice_str(probe->status->version) : SLICE_EMPTY;
 }
 
-void rule_untested(struct evaluation *e)
+void rule_version_untested(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
         struct version version;
@@ -430,7 +440,7 @@ const char *describe_setting(const struct evaluation *e, const struct member_sam
                              const char *name)
 {
     const char *own = setting_of(e, member, name);
-    const char *found = difference(e, member, setting_of, name);
+    const char *found = describe_difference(e, member, setting_of, name);
     return own == NULL ? ""
                        : arena_printf(e->arena, "--%s is %s", name, found != NULL ? found : own);
 }
@@ -438,13 +448,13 @@ const char *describe_setting(const struct evaluation *e, const struct member_sam
 static const char *add_difference(const struct evaluation *e, const struct member_sample *member,
                                   const char *list, const char *name)
 {
-    const char *found = difference(e, member, setting_of, name);
+    const char *found = describe_difference(e, member, setting_of, name);
     return found == NULL ? list
                          : arena_printf(e->arena, "%s%s--%s is %s", list, list[0] == 0 ? "" : "; ",
                                         name, found);
 }
 
-void rule_settings(struct evaluation *e)
+void rule_settings_differ(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
         if (e->now->count < 2 || !rule_has_metrics(e, member)) {
@@ -465,7 +475,7 @@ void rule_settings(struct evaluation *e)
     }
 }
 
-void rule_forced(struct evaluation *e)
+void rule_force_new_cluster(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
         if (slice_eq_str(member_setting(member, "force-new-cluster"), "true")) {
@@ -477,7 +487,8 @@ void rule_forced(struct evaluation *e)
     }
 }
 
-/* Returns the member's newest check that has ended, or else one that is pending, or NULL. */
+/* Returns the newest completed result of the member's check that its --join credentials would let it rejoin; or else
+ * a pending one, or NULL. */
 static const Etcdcpb__RejoinCheck *rejoin_check_of(const struct evaluation *e,
                                                    const struct member_sample *member)
 {
@@ -496,7 +507,7 @@ static const Etcdcpb__RejoinCheck *rejoin_check_of(const struct evaluation *e,
     return found;
 }
 
-void rule_rejoin(struct evaluation *e)
+void rule_cannot_rejoin(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
         const Etcdcpb__RejoinCheck *check = rejoin_check_of(e, member);

@@ -1,20 +1,24 @@
-/* Rules about the errors that clients get.
+/* Health rules about the errors that clients get. rules.def lists the rule_*() functions, and rules.h explains the
+ * terms and helpers. There are two sources:
  *
- * The gRPC counters give the share of a unary method's requests that fail, on any server. The failures that a member
- * remembers (base/text/log_recent.h) add the error's text and the client, and cover what no counter does. Examples:
+ * 1. The gRPC counters (HANDLED) give the share of a unary method's requests that end with each code, on any server.
+ * 2. etcd.c also keeps its recent errors (base/text/log_recent.h), called "failures" here. They add the error's text
+ *    and the client's address, and cover streams, HTTP and connections. Examples:
  *
- *   Put (InvalidArgument): etcdserver: request is too large
- *   Watch: etcdserver: mvcc: required revision has been compacted
- *   HTTP /v2 (404): page not found
- *   connection: too_many_pings
+ *     Put (InvalidArgument): etcdserver: request is too large
+ *     Watch: etcdserver: mvcc: required revision has been compacted
+ *     HTTP /v2 (404): page not found
+ *     connection: too_many_pings
  *
- * A failure counts unless it is listed here as routine, so a new error of the server needs no new rule. */
+ * A failure is reported unless this file lists it as routine or expected, so a new server error needs no new rule. */
 #include "programs/diagnosis/rules.h"
 
-#define FAILED_SHARE 0.05
-#define FAILED_REQUESTS 5
-/* Some requests of a correct client are rejected too, such as those with a token that has just expired. */
-#define REJECTED_SHARE 0.25
+/* Server-side errors are reported above this share of a method's requests, and from this count on. */
+#define SERVER_ERROR_SHARE 0.05
+#define FAILED_REQUESTS_MIN 5
+/* The same share for routine errors, which a correct client gets too, such as for a token that has just expired. */
+#define ROUTINE_ERROR_SHARE 0.25
+/* The minimum count of a failure for rule_client_errors(). */
 #define REPETITIONS 3
 /* A client that retries with a back-off may fail only outside the sample. */
 #define RECENT_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
@@ -23,9 +27,9 @@
 
 /* ---- remembered failures --------------------------------------------------------------------- */
 
-/* The first match counts. */
+/* Advice by error message. The first match counts, and the last row matches everything. */
 static const struct remedy {
-    const char *part; /* of the message */
+    const char *substring; /* of the message */
     const char *advice;
     const char *command;
     const char *setting; /* The value of this flag is quoted. */
@@ -66,15 +70,15 @@ static const struct remedy {
     {"", "", "etcdctl top", ""},
 };
 
-static bool mentions(const Etcdcpb__LogWarning *failure, const char *part)
+static bool mentions(const Etcdcpb__LogWarning *failure, const char *substring)
 {
-    return strstr(failure->message, part) != NULL;
+    return strstr(failure->message, substring) != NULL;
 }
 
 static const struct remedy *remedy_of(const Etcdcpb__LogWarning *failure)
 {
     const struct remedy *remedy = remedies;
-    while (!mentions(failure, remedy->part)) {
+    while (!mentions(failure, remedy->substring)) {
         remedy++;
     }
     return remedy;
@@ -91,7 +95,8 @@ static const char *quote_failure(const struct evaluation *e, const struct member
     return text_clauses(e, quote, remedy_of(failure)->advice);
 }
 
-static double count_in(const Etcdcpb__Evidence *evidence, const Etcdcpb__LogWarning *failure)
+static double failure_count_in(const Etcdcpb__Evidence *evidence,
+                               const Etcdcpb__LogWarning *failure)
 {
     for (size_t i = 0; i < evidence->n_failures; i++) {
         if (evidence->failures[i]->id == failure->id) {
@@ -104,23 +109,24 @@ static double count_in(const Etcdcpb__Evidence *evidence, const Etcdcpb__LogWarn
 static double failures_in_window(const struct evaluation *e, const struct member_sample *member,
                                  const Etcdcpb__LogWarning *failure)
 {
-    return (double)failure->count - count_in(member_first_evidence(e, member), failure);
+    return (double)failure->count - failure_count_in(member_first_evidence(e, member), failure);
 }
 
 const char *quote_failure_about(const struct evaluation *e, const struct member_sample *member,
-                                const char *part)
+                                const char *substring)
 {
     const Etcdcpb__Evidence *evidence = member_evidence(member);
     for (size_t i = 0; evidence != NULL && i < evidence->n_failures; i++) {
         const Etcdcpb__LogWarning *failure = evidence->failures[i];
-        if (mentions(failure, part) && failures_in_window(e, member, failure) > 0) {
+        if (mentions(failure, substring) && failures_in_window(e, member, failure) > 0) {
             return quote_failure(e, member, failure);
         }
     }
     return "";
 }
 
-/* Returns true if the failure recurred in non-adjacent intervals, unlike the single burst of a failover. */
+/* Returns true if the failure's count rose in two non-adjacent samples, the last time in the second half of the
+ * window. The single burst of a failover does not qualify. */
 static bool keeps_failing(const struct evaluation *e, const struct member_sample *member,
                           const Etcdcpb__LogWarning *failure)
 {
@@ -129,7 +135,7 @@ static bool keeps_failing(const struct evaluation *e, const struct member_sample
     double previous = NAN;
     for (size_t i = 0; i < e->count; i++) {
         const Etcdcpb__Evidence *evidence = member_evidence(sample_find(e->samples[i], member->id));
-        double count = evidence == NULL ? previous : count_in(evidence, failure);
+        double count = evidence == NULL ? previous : failure_count_in(evidence, failure);
         if (count > previous) {
             first_rise = first_rise == 0 ? i : first_rise;
             last_rise = i;
@@ -198,8 +204,8 @@ static const struct error_code {
     {"Unimplemented", true, false, ""},
 };
 
-/* Returns NULL unless the series counts errors that matter. Streams do not: upstream etcd reports a watch that its
- * client ends as Unavailable. */
+/* Returns the row for the status code that the series counts, or NULL for success and for errors to ignore. Streams
+ * are ignored, because upstream etcd reports a watch that its client ends as Unavailable. */
 static const struct error_code *error_code_of(const struct evaluation *e,
                                               const struct series *series)
 {
@@ -221,18 +227,20 @@ static const struct error_code *error_code_of(const struct evaluation *e,
     return NULL;
 }
 
-/* `failed` of a method's `all` requests in the window got this code, and `ever` since the member started. */
-static bool is_too_often(const struct error_code *code, double failed, double all, double ever)
+/* Returns true if the code is frequent enough to report. `failed` of a method's `all` requests in the window got it,
+ * and `ever` since the member started. */
+static bool is_too_frequent(const struct error_code *code, double failed, double all, double ever)
 {
     if (code->is_routine) {
-        return failed >= FAILED_REQUESTS && failed > REJECTED_SHARE * all;
+        return failed >= FAILED_REQUESTS_MIN && failed > ROUTINE_ERROR_SHARE * all;
     }
-    if (failed >= FAILED_REQUESTS) {
-        return code->blames_client || failed > FAILED_SHARE * all;
+    if (failed >= FAILED_REQUESTS_MIN) {
+        return code->blames_client || failed > SERVER_ERROR_SHARE * all;
     }
-    return failed == all && (failed >= 2 || ever >= FAILED_REQUESTS);
+    return failed == all && (failed >= 2 || ever >= FAILED_REQUESTS_MIN);
 }
 
+/* Reports the first method and code that is too frequent, among the client's faults or else the server's. */
 static void check_errors(struct evaluation *e, const struct member_sample *member,
                          const struct member_sample *before, bool blames_client)
 {
@@ -244,7 +252,7 @@ static void check_errors(struct evaluation *e, const struct member_sample *membe
             continue;
         }
         double all = count_calls(member, before, HANDLED, text_of(e, method));
-        if (is_too_often(code, failed, all, series->value)) {
+        if (is_too_frequent(code, failed, all, series->value)) {
             const char *counts =
                 arena_printf(e->arena, "%.0f of %.0f %s requests ended with the code %s", failed,
                              all, text_of(e, method), code->name);
@@ -264,14 +272,14 @@ static void check_errors(struct evaluation *e, const struct member_sample *membe
     }
 }
 
-void rule_failures(struct evaluation *e, const struct member_sample *member,
-                   const struct member_sample *before)
+void rule_requests_fail(struct evaluation *e, const struct member_sample *member,
+                        const struct member_sample *before)
 {
     check_errors(e, member, before, false);
 }
 
-void rule_rejections(struct evaluation *e, const struct member_sample *member,
-                     const struct member_sample *before)
+void rule_requests_rejected(struct evaluation *e, const struct member_sample *member,
+                            const struct member_sample *before)
 {
     if (e->now->is_thorough) {
         check_errors(e, member, before, true);
@@ -280,14 +288,15 @@ void rule_rejections(struct evaluation *e, const struct member_sample *member,
 
 /* ---- other failures -------------------------------------------------------------------------- */
 
-/* Returns true for what correct clients, probes and this program get, and for what another rule reports. */
+/* Returns true for a failure that is not worth reporting: one that correct clients, health probes or this program
+ * get, or that another rule reports. */
 static bool is_expected(const struct evaluation *e, const Etcdcpb__LogWarning *failure)
 {
     struct slice method;
     slice_split(slice_str(failure->message), ' ', &method);
     if (slice_eq_str(method, "HTTP")) {
-        /* The v2 API reports a missing key or a failed comparison by its status. A call of the gateway has an entry of
-         * its own. */
+        /* Report only an unknown path, 401, 405, 413 and the v2 API's 5xx. The v2 API uses other statuses for a
+         * missing key or a failed comparison, and a gateway call is also recorded under its gRPC method. */
         return !mentions(failure, "HTTP /v") ||
                !(mentions(failure, "page not found") || mentions(failure, "(401)") ||
                  mentions(failure, "(405)") || mentions(failure, "(413)") ||
@@ -298,10 +307,10 @@ static bool is_expected(const struct evaluation *e, const Etcdcpb__LogWarning *f
            (mentions(failure, "ResourceExhausted") && rule_has_reported(e, "limit-exceeded"));
 }
 
-/* Returns the code if check_errors() judges the failure, and otherwise NULL. */
-static const struct error_code *counted_as(const struct evaluation *e,
-                                           const struct member_sample *member,
-                                           const Etcdcpb__LogWarning *failure)
+/* Returns the failure's status code if a gRPC counter covers it for check_errors(), and otherwise NULL. */
+static const struct error_code *counted_code_of(const struct evaluation *e,
+                                                const struct member_sample *member,
+                                                const Etcdcpb__LogWarning *failure)
 {
     EXPOSITION_FOR_EACH (member->metrics, HANDLED, series) {
         if (series->value > 0 &&
@@ -317,15 +326,16 @@ static double routine_count(const struct member_sample *member, const struct mem
                             const Etcdcpb__LogWarning *failure)
 {
     if (mentions(failure, "Watch:") && mentions(failure, "compacted")) {
-        return REJECTED_SHARE * member_metric(member, WATCHERS);
+        return ROUTINE_ERROR_SHARE * member_metric(member, WATCHERS);
     }
     if (mentions(failure, "LeaseKeepAlive:")) {
-        return REJECTED_SHARE * count_calls(member, before, RECEIVED, "LeaseKeepAlive");
+        return ROUTINE_ERROR_SHARE * count_calls(member, before, RECEIVED, "LeaseKeepAlive");
     }
-    return mentions(failure, "keepalive ping") ? FAILED_REQUESTS : 0;
+    return mentions(failure, "keepalive ping") ? FAILED_REQUESTS_MIN : 0;
 }
 
-/* One failure per member is reported: the most frequent that persists, or else a recent one as information. */
+/* Reports one failure per member that check_errors() has not covered: the most frequent that persists, or else a
+ * recent one as information. */
 void rule_client_errors(struct evaluation *e, const struct member_sample *member,
                         const struct member_sample *before)
 {
@@ -338,7 +348,7 @@ void rule_client_errors(struct evaluation *e, const struct member_sample *member
             is_expected(e, failure)) {
             continue;
         }
-        const struct error_code *code = counted_as(e, member, failure);
+        const struct error_code *code = counted_code_of(e, member, failure);
         double count = failures_in_window(e, member, failure);
         double routine = routine_count(member, before, failure);
         if (count < routine || (code != NULL && (code->is_routine || !code->blames_client ||

@@ -1,4 +1,8 @@
-/* Rules about the load of a member, and the resources and limits that it meets. */
+/* Health rules about the load of a member: the clients that cause it, and the resources and limits that it exhausts.
+ *
+ * rules.def lists the rule_*() functions, and rules.h explains the terms and helpers. The describe_*() functions
+ * return a clause for a finding's evidence, or "". Figures per client come from etcd.c's usage counters
+ * (programs/survey/usage.h). A "share" is a fraction from 0 to 1. */
 #include "programs/diagnosis/rules.h"
 
 #include "programs/survey/usage.h"
@@ -9,8 +13,10 @@
 #define SATURATED 0.75
 /* The highest bucket bound of etcdc_loop_stall_seconds. */
 #define STALL_SECONDS 0.262144
-#define STALLS 3
-/* At this share of --max-memory-bytes, a member begins to reject large requests. */
+/* The number of such slow event-loop iterations in the window from which they are reported. */
+#define STALLS_MIN 3
+/* The shares of a memory or descriptor limit for a warning and a critical finding. At the first, a member begins to
+ * reject large requests. */
 #define NEAR_LIMIT 0.8
 #define AT_LIMIT 0.95
 /* The minimum share of the busy time at which one client is named as the cause. */
@@ -23,10 +29,10 @@
 /* Below this share, starvation is only a risk, so that a busy host does not hide another fault. */
 #define STARVED_FAULT_SHARE 0.6
 /* A client with fewer connections and watches is not named as their holder. */
-#define HOARDED 50
+#define HELD_RESOURCES_MIN 50
 /* A member reserves its last descriptors for files and for peers, and accepts no clients on them (posix_net.c). */
-#define FILE_DESCRIPTORS 32
-#define PEER_DESCRIPTORS 118
+#define RESERVED_FILE_FDS 32
+#define RESERVED_PEER_FDS 118
 /* This many password checks take about half a second of a CPU. */
 #define QUEUED_LOGINS 8
 /* The minimum number of requests in the window for a dominant method to be named. */
@@ -45,6 +51,7 @@
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
+/* Returns true for the methods that this program itself calls to survey the members. */
 bool method_is_of_survey(struct slice method)
 {
     static const char *const methods[] = {"Status", "Report", "MemberList", "LeaseTimeToLive",
@@ -57,7 +64,7 @@ bool method_is_of_survey(struct slice method)
     return false;
 }
 
-static bool is_of_survey(const struct series *series)
+static bool counts_survey_method(const struct series *series)
 {
     return method_is_of_survey(series_label(series, "grpc_method"));
 }
@@ -67,7 +74,7 @@ double count_calls(const struct member_sample *member, const struct member_sampl
 {
     double count = 0;
     EXPOSITION_FOR_EACH (member->metrics, counter, series) {
-        if (method == NULL ? !is_of_survey(series)
+        if (method == NULL ? !counts_survey_method(series)
                            : slice_eq_str(series_label(series, "grpc_method"), method)) {
             count += series_increase(series, before);
         }
@@ -75,6 +82,7 @@ double count_calls(const struct member_sample *member, const struct member_sampl
     return count;
 }
 
+/* Describes the method that dominates the window: logins from a third of the requests, any other from half. */
 static const char *describe_methods(const struct evaluation *e, const struct member_sample *member)
 {
     const struct member_sample *before = member_before(e, member);
@@ -91,7 +99,7 @@ static const char *describe_methods(const struct evaluation *e, const struct mem
     }
     EXPOSITION_FOR_EACH (member->metrics, RECEIVED, series) {
         double count = series_increase(series, before);
-        if (2 * count > all && !is_of_survey(series)) {
+        if (2 * count > all && !counts_survey_method(series)) {
             return arena_printf(e->arena, "%.0f of %.0f requests are %s", count, all,
                                 text_of(e, series_label(series, "grpc_method")));
         }
@@ -99,8 +107,8 @@ static const char *describe_methods(const struct evaluation *e, const struct mem
     return "";
 }
 
-/* A member under load misses some surveys, so its first and last reports in the window count. Returns the last, or
- * NULL if there is no interval. */
+/* Sets *out to the usage per client between the member's first and last reports in the window; a member under load
+ * may miss some samples. Returns the last report, or NULL if there is no interval. */
 static const Etcdcpb__ReportResponse *usage_in_window(const struct evaluation *e,
                                                       const struct member_sample *member,
                                                       struct usage_delta *out)
@@ -125,7 +133,8 @@ static const char *name_client(const struct evaluation *e, const Etcdcpb__Client
 }
 
 /* Describes the client that moves the most bytes in large requests, or returns "". */
-static const char *describe_bulk(const struct evaluation *e, const struct member_sample *member)
+static const char *describe_large_requests(const struct evaluation *e,
+                                           const struct member_sample *member)
 {
     struct usage_delta usage;
     const char *text = "";
@@ -152,7 +161,8 @@ static const char *describe_bulk(const struct evaluation *e, const struct member
 }
 
 /* Describes a client that opens a connection for each request, or returns "". */
-static const char *describe_churn(const struct evaluation *e, const struct member_sample *member)
+static const char *describe_connection_churn(const struct evaluation *e,
+                                             const struct member_sample *member)
 {
     struct usage_delta usage;
     if (usage_in_window(e, member, &usage) == NULL) {
@@ -192,7 +202,8 @@ static const char *describe_side_effects(const struct evaluation *e,
 
 const char *describe_traffic(const struct evaluation *e, const struct member_sample *member)
 {
-    const char *text = text_clauses(e, describe_bulk(e, member), describe_churn(e, member));
+    const char *text =
+        text_clauses(e, describe_large_requests(e, member), describe_connection_churn(e, member));
     text = text_clauses(e, text, describe_side_effects(e, member));
     return text[0] != 0 ? text : describe_methods(e, member);
 }
@@ -200,7 +211,7 @@ const char *describe_traffic(const struct evaluation *e, const struct member_sam
 void rule_large_requests(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
-        const char *bulk = e->now->is_thorough ? describe_bulk(e, member) : "";
+        const char *bulk = e->now->is_thorough ? describe_large_requests(e, member) : "";
         if (bulk[0] != 0) {
             bool is_slow = member_logs_slow_requests(e, member) && !member_has_delayed(e, member);
             rule_report(e, is_slow ? SEVERITY_WARNING : SEVERITY_INFO, member,
@@ -217,16 +228,18 @@ bool member_has_delayed(const struct evaluation *e, const struct member_sample *
     return before != NULL && member_increase(member, before, "etcdc_limit_delayed_total") > 0;
 }
 
+/* Returns the number of Authenticate calls in progress. */
 static double queued_logins(const struct member_sample *member)
 {
     return count_calls(member, NULL, STARTED, "Authenticate") -
            count_calls(member, NULL, HANDLED, "Authenticate");
 }
 
-void rule_logins(struct evaluation *e, const struct member_sample *member,
-                 const struct member_sample *before)
+void rule_login_storm(struct evaluation *e, const struct member_sample *member,
+                      const struct member_sample *before)
 {
-    /* Logins also wait if the member cannot commit, which is not the clients' fault. */
+    /* Require that some password checks complete: logins also wait if the member cannot commit, which is not the
+     * clients' fault. */
     double checked = 0;
     double rejected = 0;
     EXPOSITION_FOR_EACH (member->metrics, HANDLED, series) {
@@ -251,12 +264,12 @@ void rule_logins(struct evaluation *e, const struct member_sample *member,
     }
 }
 
-/* Returns true if the metric rose in both halves of the window and never fell, which one burst does not do. */
+/* Returns true if the metric never fell, and rose steadily instead of in one burst. */
 static bool keeps_rising(const struct evaluation *e, const struct member_sample *member,
                          const char *name)
 {
     size_t rises[2] = {0};
-    bool has_paused = false;
+    bool was_ever_flat = false;
     double last = NAN;
     for (size_t i = 0; i < e->count; i++) {
         double value = member_metric(sample_find(e->samples[i], member->id), name);
@@ -264,21 +277,22 @@ static bool keeps_rising(const struct evaluation *e, const struct member_sample 
             return false;
         }
         rises[2 * i >= e->count] += value > last;
-        has_paused = has_paused || value == last;
+        was_ever_flat = was_ever_flat || value == last;
         last = isnan(value) ? last : value;
     }
     size_t all = rises[0] + rises[1];
-    /* An overloaded member returns few samples. */
-    return has_paused ? rises[0] > 0 && rises[1] > 0 && all >= 3 : all > 0;
+    /* If it rose in every sample, any number of rises is enough, because an overloaded member returns few samples. */
+    return was_ever_flat ? rises[0] > 0 && rises[1] > 0 && all >= 3 : all > 0;
 }
 
 /* Describes the client with the most connections and watches, or returns "". */
-static const char *describe_hoarder(const struct evaluation *e, const struct member_sample *member)
+static const char *describe_top_holder(const struct evaluation *e,
+                                       const struct member_sample *member)
 {
     const Etcdcpb__Usage *usage =
         member_report(member) == NULL ? NULL : member_report(member)->usage;
     const char *text = "";
-    uint64_t highest = HOARDED;
+    uint64_t highest = HELD_RESOURCES_MIN;
     for (size_t i = 0; usage != NULL && i < usage->n_clients; i++) {
         const Etcdcpb__ClientUsage *client = usage->clients[i];
         if (client->connections + client->watches > highest) {
@@ -292,12 +306,12 @@ static const char *describe_hoarder(const struct evaluation *e, const struct mem
     return text;
 }
 
-void rule_leaks(struct evaluation *e, const struct member_sample *member,
-                const struct member_sample *before)
+void rule_client_leak(struct evaluation *e, const struct member_sample *member,
+                      const struct member_sample *before)
 {
     static const struct {
         const char *gauge;
-        double many;
+        double count_min;
         const char *summary;
     } kinds[] = {
         {"process_open_fds", 1000, "connections are probably leaking"},
@@ -307,17 +321,17 @@ void rule_leaks(struct evaluation *e, const struct member_sample *member,
     for (size_t i = 0; i < ARRAY_LEN(kinds) && e->now->is_thorough; i++) {
         double count = member_metric(member, kinds[i].gauge);
         double growth = member_increase(member, before, kinds[i].gauge);
-        if (count >= kinds[i].many && growth >= LEAK_GROWTH * count &&
+        if (count >= kinds[i].count_min && growth >= LEAK_GROWTH * count &&
             keeps_rising(e, member, kinds[i].gauge)) {
             const char *counts =
                 arena_printf(e->arena, "%.0f are open, %.0f more than %s ago", count, growth,
                              text_seconds(e, member_seconds(member, before)));
             rule_report(e, SEVERITY_WARNING, member, kinds[i].summary,
-                        text_clauses(e, counts, describe_hoarder(e, member)), "etcdctl top");
+                        text_clauses(e, counts, describe_top_holder(e, member)), "etcdctl top");
             return;
         }
     }
-    const char *churn = e->now->is_thorough ? describe_churn(e, member) : "";
+    const char *churn = e->now->is_thorough ? describe_connection_churn(e, member) : "";
     if (churn[0] != 0) {
         rule_report(e, SEVERITY_INFO, member, "a client connects for each request", churn,
                     "etcdctl top");
@@ -326,12 +340,13 @@ void rule_leaks(struct evaluation *e, const struct member_sample *member,
 
 /* ---- descriptors and memory ------------------------------------------------------------------ */
 
+/* Reports a resource of which `share` is in use, if that is near its limit. */
 static void check_usage(struct evaluation *e, const struct member_sample *member, double share,
                         const char *summary, const char *evidence)
 {
     if (share >= NEAR_LIMIT) {
         rule_report(e, share >= AT_LIMIT ? SEVERITY_CRITICAL : SEVERITY_WARNING, member, summary,
-                    text_clauses(e, evidence, describe_hoarder(e, member)), "etcdctl top");
+                    text_clauses(e, evidence, describe_top_holder(e, member)), "etcdctl top");
     }
 }
 
@@ -343,8 +358,9 @@ void rule_descriptors(struct evaluation *e, const struct member_sample *member)
         rule_skip(e, member, "it does not export its file descriptors");
         return;
     }
-    double usable = limit > 2 * FILE_DESCRIPTORS ? limit - FILE_DESCRIPTORS : limit;
-    usable -= MIN(usable / 4, PEER_DESCRIPTORS);
+    /* Subtract the descriptors that the member reserves, as it does itself. */
+    double usable = limit > 2 * RESERVED_FILE_FDS ? limit - RESERVED_FILE_FDS : limit;
+    usable -= MIN(usable / 4, RESERVED_PEER_FDS);
     check_usage(
         e, member, open / usable, "file descriptors are running out",
         arena_printf(
@@ -358,8 +374,9 @@ void rule_memory(struct evaluation *e, const struct member_sample *member)
 {
     double used = member_metric(member, "etcdc_server_memory_bytes");
     double limit = member_metric(member, "etcdc_host_memory_limit_bytes");
-    double own = strtod(text_of(e, member_setting(member, "max-memory-bytes")), NULL);
-    limit = own > 0 && !(limit > 0 && limit < own) ? own : limit;
+    double configured = strtod(text_of(e, member_setting(member, "max-memory-bytes")), NULL);
+    /* Use the lower of the two limits that are set. */
+    limit = configured > 0 && !(limit > 0 && limit < configured) ? configured : limit;
     if (isnan(limit)) {
         rule_skip(e, member, SKIP_NOT_EXPORTED);
     } else if (limit <= 0) {
@@ -373,28 +390,28 @@ void rule_memory(struct evaluation *e, const struct member_sample *member)
 
 /* ---- CPU ------------------------------------------------------------------------------------- */
 
-/* Reports CPU starvation. The kernel counts the wait for a CPU. Late timer ticks also reveal what it cannot see,
- * such as a hypervisor's pauses; they are ignored after a single pause, and with blocking reads, which delay ticks
- * too. */
-void rule_starved(struct evaluation *e, const struct member_sample *member,
-                  const struct member_sample *before)
+/* Reports CPU starvation: the share of time in which the process was ready but did not run. The first measure is the
+ * kernel's count of the wait for a CPU. The second, late timer ticks, also reveals a hypervisor's pauses, and is
+ * used if it is higher. It is ignored after a single pause, and with blocking reads, which delay ticks too. */
+void rule_cpu_starved(struct evaluation *e, const struct member_sample *member,
+                      const struct member_sample *before)
 {
     static const struct past_event pauses = {"pause", "the process was paused",
                                              "its event loop stood still", "vmstat 1"};
     double seconds = member_seconds(member, before);
     double cpu = member_increase(member, before, "process_cpu_seconds_total") / seconds;
-    double lost = member_increase(member, before, "etcdc_loop_cpu_wait_seconds_total") / seconds;
+    double starved = member_increase(member, before, "etcdc_loop_cpu_wait_seconds_total") / seconds;
     double paused = member_increase(member, before, "etcdc_loop_paused_seconds_total") / seconds;
-    if (member_increase(member, before, "etcdc_loop_pauses_total") >= 2 && paused - cpu > lost &&
+    if (member_increase(member, before, "etcdc_loop_pauses_total") >= 2 && paused - cpu > starved &&
         !(member_increase(member, before, "etcdc_backend_blocking_reads_total") > 0)) {
-        lost = paused - cpu;
+        starved = paused - cpu;
     }
-    if (isnan(lost)) {
+    if (isnan(starved)) {
         rule_skip(e, member, SKIP_NOT_EXPORTED);
-    } else if (lost >= (e->now->is_thorough ? STARVED_SHARE : SATURATED) &&
-               lost >= STARVED_RATIO * cpu) {
+    } else if (starved >= (e->now->is_thorough ? STARVED_SHARE : SATURATED) &&
+               starved >= STARVED_RATIO * cpu) {
         e->has_long_pauses = e->has_long_pauses || paused >= STARVED_FAULT_SHARE;
-        (lost >= STARVED_FAULT_SHARE ? rule_report : rule_report_risk)(
+        (starved >= STARVED_FAULT_SHARE ? rule_report : rule_report_risk)(
             e, SEVERITY_WARNING, member, "the process is starved of CPU time",
             text_clauses(
                 e,
@@ -402,16 +419,18 @@ void rule_starved(struct evaluation *e, const struct member_sample *member,
                     e->arena,
                     "it could not run %.0f%% of the time, and got %.0f%% of a CPU; look for a "
                     "CPU limit, other processes, swapping or a paused virtual machine",
-                    lost > 1 ? 100 : 100 * lost, 100 * cpu),
+                    starved > 1 ? 100 : 100 * starved, 100 * cpu),
                 describe_traffic(e, member)),
             "vmstat 1");
     }
-    if (!(lost >= STARVED_FAULT_SHARE && paused >= STARVED_FAULT_SHARE)) {
+    /* Report earlier pauses, unless the finding above already covers them. */
+    if (!(starved >= STARVED_FAULT_SHARE && paused >= STARVED_FAULT_SHARE)) {
         past_report(e, member, &pauses);
     }
 }
 
-static void check_go_runtime(struct evaluation *e, const struct member_sample *member, double cpu)
+/* Reports an upstream member that uses most of its CPUs. */
+static void check_upstream_cpu(struct evaluation *e, const struct member_sample *member, double cpu)
 {
     double cpus = member_metric(member, "go_sched_gomaxprocs_threads");
     if (isnan(cpus)) {
@@ -427,8 +446,8 @@ static void check_go_runtime(struct evaluation *e, const struct member_sample *m
 
 struct culprit {
     const char *text; /* This describes the busiest client, or why none is named. It may be NULL. */
-    bool is_named;
-    bool writes;
+    bool is_named;    /* `text` names a client. */
+    bool writes;      /* That client has sent writes. */
 };
 
 /* Returns true if the client has ever used keys. The whole run counts, because a slow request may have begun before
@@ -444,6 +463,7 @@ static bool has_used_keys(const Etcdcpb__Usage *usage, uint64_t id)
     return false;
 }
 
+/* Finds the client that takes the most event-loop time, and names it if its share is large. */
 static struct culprit find_culprit(const struct evaluation *e, const struct member_sample *member)
 {
     const Etcdcpb__ClientUsage *top = NULL;
@@ -481,7 +501,7 @@ static struct culprit find_culprit(const struct evaluation *e, const struct memb
     return culprit;
 }
 
-/* Returns true if the event loop is overloaded. `culprit` may be NULL. */
+/* Reports a saturated or stalling event loop, and returns true if it did. `culprit` describes the cause, or is NULL. */
 static bool check_load(struct evaluation *e, const struct member_sample *member,
                        const char *culprit)
 {
@@ -492,23 +512,23 @@ static bool check_load(struct evaluation *e, const struct member_sample *member,
     double seconds = member_seconds(member, before);
     double cpu = member_increase(member, before, "process_cpu_seconds_total") / seconds;
     double busy = member_increase(member, before, "etcdc_loop_stall_seconds_sum") / seconds;
-    struct observations turns =
+    struct observations iterations =
         member_observations(e->arena, member, before, "etcdc_loop_stall_seconds", STALL_SECONDS);
     if (!member_is_etcdc(member)) {
-        check_go_runtime(e, member, cpu);
+        check_upstream_cpu(e, member, cpu);
         return false;
     }
-    /* The stalls of a mostly idle process that waits for a CPU are left to rule_starved(). */
+    /* The stalls of a mostly idle process that waits for a CPU are left to rule_cpu_starved(). */
     double waited = member_increase(member, before, "etcdc_loop_cpu_wait_seconds_total") / seconds;
     bool is_starved = waited >= STARVED_RATIO * cpu && waited >= busy / 2;
-    if (!(busy >= SATURATED || (turns.slow >= STALLS && !is_starved))) {
+    if (!(busy >= SATURATED || (iterations.slow >= STALLS_MIN && !is_starved))) {
         return false;
     }
     const char *evidence =
         arena_printf(e->arena, "it was busy %.0f%% of the time", busy > 1 ? 100 : 100 * busy);
-    if (turns.slow > 0) {
+    if (iterations.slow > 0) {
         evidence = arena_printf(e->arena, "%s, and %.0f iterations took over %s", evidence,
-                                turns.slow, text_seconds(e, STALL_SECONDS));
+                                iterations.slow, text_seconds(e, STALL_SECONDS));
     }
     if (culprit != NULL) {
         evidence = arena_printf(e->arena, "%s; %s", evidence, culprit);
@@ -531,18 +551,18 @@ void rule_overloaded(struct evaluation *e)
 {
     const struct member_sample *members = e->now->members;
     struct culprit *culprits = arena_zalloc(e->arena, (e->now->count + 1) * sizeof(*culprits));
-    const char *elsewhere = NULL;
+    const char *remote_cause = NULL;
     for (size_t i = 0; i < e->now->count; i++) {
         culprits[i] = find_culprit(e, &members[i]);
         if (culprits[i].is_named && check_load(e, &members[i], culprits[i].text) &&
             culprits[i].writes) {
-            elsewhere = arena_printf(e->arena, "it applies the writes of the client that loads %s",
-                                     members[i].name);
+            remote_cause = arena_printf(
+                e->arena, "it applies the writes of the client that loads %s", members[i].name);
         }
     }
     for (size_t i = 0; i < e->now->count; i++) {
         if (!culprits[i].is_named) {
-            check_load(e, &members[i], elsewhere != NULL ? elsewhere : culprits[i].text);
+            check_load(e, &members[i], remote_cause != NULL ? remote_cause : culprits[i].text);
         }
     }
 }
@@ -553,13 +573,15 @@ void rule_overloaded(struct evaluation *e)
 static const char *words_of(const struct evaluation *e, struct slice name)
 {
     char *words = arena_printf(e->arena, "%s", text_of(e, name));
-    for (char *at = strchr(words, '_'); at != NULL; at = strchr(at, '_')) {
-        *at = ' ';
+    for (char *underscore = strchr(words, '_'); underscore != NULL;
+         underscore = strchr(underscore, '_')) {
+        *underscore = ' ';
     }
     return words;
 }
 
-/* All members enforce the same limits, so there is one finding, for the series that has risen most. */
+/* Reports the increase of a counter of limited requests. All members enforce the same limits, so there is one
+ * finding, for the series that has risen most. Limits in report-only mode do not count. */
 static void check_limit(struct evaluation *e, const char *counter, const char *summary,
                         const char *command)
 {
@@ -594,7 +616,7 @@ static void check_limit(struct evaluation *e, const char *counter, const char *s
     }
 }
 
-void rule_limits(struct evaluation *e)
+void rule_limit_exceeded(struct evaluation *e)
 {
     bool delays_others = false; /* The limits apply to this program's requests too. */
     FOR_EACH_MEMBER (e->now, member) {
@@ -621,8 +643,8 @@ static bool has_slow_watchers(const struct sample *sample, const struct member_s
 }
 
 /* Reports watchers that lag for a second or more. A new watcher that starts in the past lags too, but only briefly. */
-void rule_watchers(struct evaluation *e, const struct member_sample *member,
-                   const struct member_sample *)
+void rule_watcher_lags(struct evaluation *e, const struct member_sample *member,
+                       const struct member_sample *)
 {
     double lasted = sample_lasted(e, has_slow_watchers, member);
     double lag = member_metric(member, "etcdc_watch_lag_revisions");

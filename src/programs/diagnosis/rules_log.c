@@ -1,17 +1,20 @@
-/* Rules about the warnings in the members' server logs.
+/* Health rules about the warnings in the members' server logs, and helpers that quote them in other findings.
  *
- * A warning is taken for a cause unless it is listed here, so one that is added to the server needs no new rule. */
+ * An etcd.c member sends its recent warnings with its status, each with an ID, a count and an age. A warning is
+ * taken for a cause of trouble unless known_warnings[] lists it, so a new one in the server needs no new rule.
+ * rules.def lists the rule_*() functions, and rules.h explains the terms and helpers. */
 #include "programs/diagnosis/rules.h"
 
 #include "codec/json/json.h"
 
+/* Another rule's finding quotes up to QUOTES_MAX warnings, preferably of at most this age. */
 #define QUOTE_AGE_NS (60 * NS_PER_SEC)
 #define QUOTES_MAX 2
 /* A warning persists if it was logged REPETITIONS times, most recently within PERSISTING_AGE_NS. Periodic warnings
  * come every 5 s. */
 #define REPETITIONS 3
 #define PERSISTING_AGE_NS (6 * NS_PER_SEC)
-/* Some failures are logged only once, such as that of a reload. */
+/* A logged failure stays a warning for this long even without repetition: some, such as a reload's, are logged once. */
 #define RECENT_AGE_NS (300 * NS_PER_SEC)
 /* Older warnings are information, up to this age. */
 #define PAST_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
@@ -28,7 +31,7 @@ enum warning_kind {
 };
 
 static const struct {
-    const char *part; /* of the message */
+    const char *substring; /* of the message */
     enum warning_kind kind;
 } known_warnings[] = {
     {"a client exceeds a limit", WARNING_IGNORED},
@@ -59,7 +62,7 @@ static const struct {
 static enum warning_kind kind_of_warning(const Etcdcpb__LogWarning *warning)
 {
     for (size_t i = 0; i < ARRAY_LEN(known_warnings); i++) {
-        if (strstr(warning->message, known_warnings[i].part) != NULL) {
+        if (strstr(warning->message, known_warnings[i].substring) != NULL) {
             return known_warnings[i].kind;
         }
     }
@@ -78,10 +81,10 @@ struct logged {
 };
 
 /* Further distinct warnings are not considered. */
-#define LOGGED_MAX 128
+#define WARNINGS_MAX 128
 
-struct logged_list {
-    struct logged items[LOGGED_MAX]; /* Causes are first, and the most recent of each kind. */
+struct warning_list {
+    struct logged items[WARNINGS_MAX]; /* Causes are first, and the most recent of each kind. */
     size_t count;
 };
 
@@ -90,41 +93,43 @@ static bool precedes(const struct logged *a, const struct logged *b)
     return a->kind != b->kind ? a->kind > b->kind : a->warning->age < b->warning->age;
 }
 
-static void add_logged(struct logged_list *list, struct logged item)
+/* Inserts a warning in sorted order. If the list already has its ID, only the entry that sorts first remains. */
+static void insert_warning(struct warning_list *list, struct logged item)
 {
-    size_t at = 0;
-    while (at < list->count && list->items[at].warning->id != item.warning->id) {
-        at++;
+    size_t index = 0;
+    while (index < list->count && list->items[index].warning->id != item.warning->id) {
+        index++;
     }
-    if (item.kind == WARNING_IGNORED || at == LOGGED_MAX ||
-        (at < list->count && !precedes(&item, &list->items[at]))) {
+    if (item.kind == WARNING_IGNORED || index == WARNINGS_MAX ||
+        (index < list->count && !precedes(&item, &list->items[index]))) {
         return;
     }
-    list->count += at == list->count;
-    for (; at > 0 && precedes(&item, &list->items[at - 1]); at--) {
-        list->items[at] = list->items[at - 1];
+    list->count += index == list->count;
+    for (; index > 0 && precedes(&item, &list->items[index - 1]); index--) {
+        list->items[index] = list->items[index - 1];
     }
-    list->items[at] = item;
+    list->items[index] = item;
 }
 
 /* Lists the distinct warnings up to an age, of the member `only`, or of all members if that is NULL. */
-static struct logged_list list_logged(const struct evaluation *e, const struct member_sample *only,
-                                      uint64_t age_max_ns)
+static struct warning_list list_warnings(const struct evaluation *e,
+                                         const struct member_sample *only, uint64_t age_max_ns)
 {
-    struct logged_list list = {0};
+    struct warning_list list = {0};
     FOR_EACH_MEMBER (e->now, member) {
         const Etcdcpb__Evidence *evidence =
             only == NULL || only == member ? member_evidence(member) : NULL;
         for (size_t i = 0; evidence != NULL && i < evidence->n_warnings; i++) {
             const Etcdcpb__LogWarning *warning = evidence->warnings[i];
             if (warning->age <= age_max_ns) {
-                add_logged(&list, (struct logged){member, warning, kind_of_warning(warning)});
+                insert_warning(&list, (struct logged){member, warning, kind_of_warning(warning)});
             }
         }
     }
     return list;
 }
 
+/* Returns how often the warning was logged since the window began. */
 static uint64_t count_in_window(const struct evaluation *e, const struct logged *item)
 {
     const Etcdcpb__Evidence *first = member_first_evidence(e, item->member);
@@ -137,7 +142,7 @@ static uint64_t count_in_window(const struct evaluation *e, const struct logged 
     return item->warning->count;
 }
 
-static const char *quote_logged(const struct evaluation *e, const struct logged *item)
+static const char *quote_warning(const struct evaluation *e, const struct logged *item)
 {
     const Etcdcpb__LogWarning *warning = item->warning;
     const char *text =
@@ -154,23 +159,23 @@ static const char *quote_logged(const struct evaluation *e, const struct logged 
 /* Quotes recent warnings, or else older ones: a persistent fault may have been logged only when it began. */
 static const char *quote_warnings(const struct evaluation *e, const struct member_sample *member)
 {
-    struct logged_list list = list_logged(e, member, QUOTE_AGE_NS);
+    struct warning_list list = list_warnings(e, member, QUOTE_AGE_NS);
     const char *text = "";
     if (list.count == 0) {
-        list = list_logged(e, member, PAST_AGE_NS);
+        list = list_warnings(e, member, PAST_AGE_NS);
     }
     for (size_t i = 0; i < list.count && i < QUOTES_MAX; i++) {
-        text = text_clauses(e, text, quote_logged(e, &list.items[i]));
+        text = text_clauses(e, text, quote_warning(e, &list.items[i]));
     }
     return text;
 }
 
 const char *quote_rejection(const struct evaluation *e, const struct member_sample *member)
 {
-    struct logged_list list = list_logged(e, member, QUOTE_AGE_NS);
+    struct warning_list list = list_warnings(e, member, QUOTE_AGE_NS);
     for (size_t i = 0; i < list.count; i++) {
         if (strcmp(list.items[i].warning->message, "rejected connection on peer endpoint") == 0) {
-            return quote_logged(e, &list.items[i]);
+            return quote_warning(e, &list.items[i]);
         }
     }
     return "";
@@ -239,7 +244,7 @@ const Etcdcpb__LogWarning *find_write_timeout(const struct member_sample *member
 
 bool member_logs_slow_requests(const struct evaluation *e, const struct member_sample *member)
 {
-    struct logged_list list = list_logged(e, member, PERSISTING_AGE_NS);
+    struct warning_list list = list_warnings(e, member, PERSISTING_AGE_NS);
     uint64_t count = 0;
     for (size_t i = 0; i < list.count; i++) {
         if (strcmp(list.items[i].warning->message, "request stats") == 0) {
@@ -265,8 +270,8 @@ static const char *describe_others(const struct evaluation *e, const struct logg
     return names[0] == 0 ? "" : arena_printf(e->arena, "also logged by %s", names);
 }
 
-static void report_logged(struct evaluation *e, enum severity severity, const struct logged *item,
-                          bool is_risk)
+static void report_warning(struct evaluation *e, enum severity severity, const struct logged *item,
+                           bool is_risk)
 {
     const Etcdcpb__LogWarning *warning = item->warning;
     const char *when = arena_printf(
@@ -278,9 +283,10 @@ static void report_logged(struct evaluation *e, enum severity severity, const st
                                                READ_WARNINGS);
 }
 
-void rule_warnings(struct evaluation *e)
+/* Reports the warnings that are causes: a persisting one as a fault, and in a thorough sample the others as risks. */
+void rule_member_warnings(struct evaluation *e)
 {
-    struct logged_list list = list_logged(e, NULL, PAST_AGE_NS);
+    struct warning_list list = list_warnings(e, NULL, PAST_AGE_NS);
     FOR_EACH_MEMBER (e->now, member) {
         const Etcdcpb__Evidence *evidence = member_evidence(member);
         if (evidence == NULL && member->health->status != NULL) {
@@ -297,21 +303,22 @@ void rule_warnings(struct evaluation *e)
         const Etcdcpb__LogWarning *warning = item->warning;
         if (warning->count >= REPETITIONS && warning->age <= PERSISTING_AGE_NS &&
             count_in_window(e, item) > 0) {
-            report_logged(e, SEVERITY_WARNING, item, false);
+            report_warning(e, SEVERITY_WARNING, item, false);
         } else if (e->now->is_thorough) {
             /* The server's warnings about failures that need an operator begin with "cannot ". */
             bool is_failure =
                 warning->is_error || slice_starts(slice_str(warning->message), SLICE("cannot "));
-            report_logged(
+            report_warning(
                 e, is_failure && warning->age <= RECENT_AGE_NS ? SEVERITY_WARNING : SEVERITY_INFO,
                 item, true);
         }
     }
 }
 
-void rule_unexplained(struct evaluation *e)
+/* If no rule has found a fault, reports the first warning that is repeated during the sample. */
+void rule_unexplained_warnings(struct evaluation *e)
 {
-    struct logged_list list = list_logged(e, NULL, PERSISTING_AGE_NS);
+    struct warning_list list = list_warnings(e, NULL, PERSISTING_AGE_NS);
     for (size_t i = 0; i < list.count && e->now->is_thorough && !rule_has_fault(e); i++) {
         const struct logged *item = &list.items[i];
         bool is_slow_request = strcmp(item->warning->message, "request stats") == 0;

@@ -1,4 +1,17 @@
-/* Rules about the availability of members and of a leader. */
+/* Health rules about the availability of members and of a leader. rules.def lists the rule_*() functions, and
+ * rules.h explains the terms and helpers.
+ *
+ * A missing response does not prove that a member is down, because a proxy or a forwarded port may hide it. So:
+ *
+ *     running    it has responded to this program, with its status or its metrics
+ *     silent     it has not
+ *     failed     it is silent, and the survey or another member (a "witness") confirms that it is down
+ *     unlisted   there is no member list, and it is known only as a peer ID in a witness's metrics
+ *     direct     it has responded at the client URL that it advertises
+ *     given      the user has named its endpoint
+ *
+ * The member list (health->is_complete) may be missing in an outage, because it can need a login, which needs a
+ * leader. The rules about the quorum and about members that are down then fall back to the metrics. */
 #include "programs/diagnosis/rules.h"
 
 #include "base/replica_id.h"
@@ -8,7 +21,7 @@
 /* A failover takes at most two election timeouts, unless the vote splits. */
 #define OUTAGE_ELECTION_TIMEOUTS 4
 
-#define IF_LOST "if they are lost for good, run `etcdutl recover` on a survivor"
+#define RECOVERY_ADVICE "if they are lost for good, run `etcdutl recover` on a survivor"
 
 #define RECEIVED_BYTES "etcd_network_peer_received_bytes_total"
 
@@ -22,7 +35,7 @@ double outage_seconds(const struct evaluation *e)
     return OUTAGE_ELECTION_TIMEOUTS * timeout;
 }
 
-static bool is_silent(const struct sample *sample, const struct member_sample *)
+static bool are_all_silent(const struct sample *sample, const struct member_sample *)
 {
     FOR_EACH_MEMBER (sample, member) {
         if (member_is_running(member)) {
@@ -34,25 +47,25 @@ static bool is_silent(const struct sample *sample, const struct member_sample *)
 
 /* Returns true if no member that responds has a leader. Without its status, a learner's leader may be stale, so any
  * voter that responds overrules it. */
-static bool is_leaderless(const struct sample *sample, const struct member_sample *)
+static bool has_no_leader(const struct sample *sample, const struct member_sample *)
 {
     bool has_voter = false;
-    bool has_led_learner = false;
+    bool has_learner_with_leader = false;
     FOR_EACH_MEMBER (sample, member) {
         if (member_has_leader(member) &&
             (member_is_voter(member) || member->health->status != NULL)) {
             return false;
         }
         has_voter = has_voter || (member_is_running(member) && member_is_voter(member));
-        has_led_learner = has_led_learner || member_has_leader(member);
+        has_learner_with_leader = has_learner_with_leader || member_has_leader(member);
     }
-    return has_voter || !has_led_learner;
+    return has_voter || !has_learner_with_leader;
 }
 
 /* Returns true if an upstream leader has received nothing from the member. Upstream members stay connected to one
  * that hangs, so only the missing heartbeat responses reveal it. */
-static bool is_silent_to(const struct evaluation *e, const struct member_sample *leader,
-                         uint64_t id)
+static bool is_unheard_by_leader(const struct evaluation *e, const struct member_sample *leader,
+                                 uint64_t id)
 {
     const struct member_sample *before = leader == NULL ? NULL : member_before(e, leader);
     return member_metric(before, "etcd_server_is_leader") == 1 && !member_is_etcdc(leader) &&
@@ -75,7 +88,9 @@ static bool is_connected_to_any(const struct evaluation *e, uint64_t id)
     return false;
 }
 
-/* Applies the last two rules of programs/survey/health.h to the witnesses that have returned only their metrics. */
+/* Returns true if no member is connected to this one, and a voter that has returned only metrics is a reliable
+ * witness: it has a leader, or it responds at its endpoint while this member refuses connections. These are rules 2
+ * and 3 of programs/survey/health.h. */
 static bool is_lost_by_metrics(const struct evaluation *e, const struct member_sample *member)
 {
     bool is_refused = member_conn_error(member) == CONN_ERROR_REFUSED;
@@ -89,13 +104,14 @@ static bool is_lost_by_metrics(const struct evaluation *e, const struct member_s
     return false;
 }
 
+/* Returns true if the member is silent and confirmed to be down. */
 static bool has_failed(const struct evaluation *e, const struct member_sample *member)
 {
     const struct member_sample *leader = sample_find(e->now, e->now->health->leader);
     return !member_is_running(member) &&
            (member->health->state != HEALTH_MEMBER_UNREACHABLE ||
             (member->id != 0 &&
-             (is_silent_to(e, leader, member->id) || is_lost_by_metrics(e, member))));
+             (is_unheard_by_leader(e, leader, member->id) || is_lost_by_metrics(e, member))));
 }
 
 struct voters {
@@ -142,6 +158,7 @@ struct unlisted {
     const char *endpoints; /* the names of the silent endpoints */
 };
 
+/* Returns true if this series of KNOWN_PEERS names a current peer that the sample lacks. */
 static bool is_unlisted(const struct evaluation *e, const struct series *known)
 {
     uint64_t id = series_member(known, "Remote");
@@ -231,7 +248,8 @@ static const char *quote_bootstrap(const struct evaluation *e, const struct memb
                : "has no leader; check that a majority runs, and can reach each other's peer URLs";
 }
 
-/* The metrics listeners respond before a member serves clients. Returns true after a finding. */
+/* Reports a missing quorum if the members' metrics listeners (--metrics-urls), which respond before clients are
+ * served, all show no leader. Quotes the one with the most specific connection error. Returns true after a finding. */
 static bool check_listeners(struct evaluation *e, enum severity severity)
 {
     const struct member_sample *witness = e->now->listeners;
@@ -286,14 +304,14 @@ static const char *list_errors(const struct evaluation *e)
     return !are_equal ? text : common != NULL ? common : e->now->error;
 }
 
-void rule_unreachable(struct evaluation *e)
+void rule_cluster_unreachable(struct evaluation *e)
 {
-    if (!is_silent(e->now, NULL)) {
+    if (!are_all_silent(e->now, NULL)) {
         return;
     }
     /* The only endpoint may belong to a member that is restarting. */
-    bool is_recent =
-        !is_silent(e->samples[0], NULL) && sample_lasted(e, is_silent, NULL) < outage_seconds(e);
+    bool is_recent = !are_all_silent(e->samples[0], NULL) &&
+                     sample_lasted(e, are_all_silent, NULL) < outage_seconds(e);
     e->is_provisional = e->is_provisional || is_recent;
     enum severity severity = is_recent ? SEVERITY_WARNING : SEVERITY_CRITICAL;
     if (!check_listeners(e, severity)) {
@@ -302,9 +320,12 @@ void rule_unreachable(struct evaluation *e)
     }
 }
 
-/* Checks the quorum without a member list. The members that respond may be the ones that are cut off. That is ruled
- * out if the missing ones are too few for a majority, or if connections to half of the cluster are refused. Some may
- * be learners, so the outage must also last longer than an election. */
+/* Reports a lost quorum without a member list. All of these must hold:
+ *
+ * 1. At least half of the members are lost: no responding member is connected to them.
+ * 2. The responding members are not merely cut off from a working majority: the unlisted members are too few to form
+ *    one, or at least half of the cluster refuses connections.
+ * 3. There has been no leader for longer than an election takes, because some of the lost members may be learners. */
 static void check_unlisted_quorum(struct evaluation *e)
 {
     struct unlisted unlisted = count_unlisted(e);
@@ -312,7 +333,7 @@ static void check_unlisted_quorum(struct evaluation *e)
     size_t down = MIN(unlisted.refusing, unlisted.lost);
     if (unlisted.lost == 0 || 2 * unlisted.lost < all ||
         (2 * unlisted.peers > all && 2 * down < all) ||
-        sample_lasted(e, is_leaderless, NULL) < outage_seconds(e)) {
+        sample_lasted(e, has_no_leader, NULL) < outage_seconds(e)) {
         if (!sample_has_all_members(e->now)) {
             rule_skip(e, NULL, e->now->health->note);
         }
@@ -321,7 +342,7 @@ static void check_unlisted_quorum(struct evaluation *e)
     rule_report(e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
                 arena_printf(e->arena,
                              "%zu of %zu members are down%s, so writes, linearizable reads and "
-                             "logins fail; %s%s%s; " IF_LOST,
+                             "logins fail; %s%s%s; " RECOVERY_ADVICE,
                              unlisted.lost, all, down < unlisted.lost ? " or cut off" : "",
                              unlisted.links, unlisted.silent == 0 ? "" : "; no response from ",
                              unlisted.endpoints),
@@ -349,7 +370,7 @@ static void check_silent_majority(struct evaluation *e)
         }
     }
     if (silent == 0 || silent == voters || 2 * silent < voters ||
-        sample_lasted(e, is_leaderless, NULL) < outage_seconds(e)) {
+        sample_lasted(e, has_no_leader, NULL) < outage_seconds(e)) {
         return;
     }
     rule_report(e, SEVERITY_CRITICAL, NULL, "too few voters respond for a quorum",
@@ -361,10 +382,10 @@ static void check_silent_majority(struct evaluation *e)
                 "etcdutl recover --dry-run");
 }
 
-void rule_quorum(struct evaluation *e)
+void rule_quorum_lost(struct evaluation *e)
 {
     struct voters voters = count_voters(e);
-    if (!is_leaderless(e->now, NULL)) {
+    if (!has_no_leader(e->now, NULL)) {
         return;
     }
     if (!e->now->health->is_complete) {
@@ -375,7 +396,7 @@ void rule_quorum(struct evaluation *e)
             arena_printf(
                 e->arena,
                 "%zu of %zu voters are down (%s), so writes and linearizable reads fail; "
-                "%s; " IF_LOST,
+                "%s; " RECOVERY_ADVICE,
                 voters.failed, voters.all, voters.failed_names,
                 text_clauses(e, voters.reasons,
                              2 * voters.failed == voters.all
@@ -416,7 +437,7 @@ static const char *describe_clusters(const struct evaluation *e)
     return text;
 }
 
-void rule_foreign(struct evaluation *e)
+void rule_different_clusters(struct evaluation *e)
 {
     if (e->now->foreign_endpoint != NULL) {
         rule_report(
@@ -456,9 +477,10 @@ static uint64_t leader_of(const struct member_sample *member)
     return member_metric(member, "etcd_server_is_leader") == 1 ? member->id : 0;
 }
 
-/* If the member with this ID leads, returns one that has another leader. Both may claim to lead during a failover, but
- * then they list each other. */
-static const struct member_sample *find_rival(const struct sample *sample, uint64_t id)
+/* If the member with this ID is a leader, returns a member that follows another leader, where the first one's member
+ * list contains neither; else NULL. In a mere failover, two leaders would still list each other. */
+static const struct member_sample *find_member_of_other_leader(const struct sample *sample,
+                                                               uint64_t id)
 {
     const struct member_sample *member = sample_find(sample, id);
     if (member == NULL || leader_of(member) != id) {
@@ -475,11 +497,11 @@ static const struct member_sample *find_rival(const struct sample *sample, uint6
     return NULL;
 }
 
-void rule_split(struct evaluation *e)
+void rule_split_brain(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
-        const struct member_sample *rival = find_rival(e->now, member->id);
-        if (rival != NULL && find_rival(sample_previous(e), member->id) != NULL) {
+        const struct member_sample *rival = find_member_of_other_leader(e->now, member->id);
+        if (rival != NULL && find_member_of_other_leader(sample_previous(e), member->id) != NULL) {
             rule_report(
                 e, SEVERITY_CRITICAL, member, "the cluster has split in two",
                 arena_printf(
@@ -500,9 +522,9 @@ void rule_dead_endpoints(struct evaluation *e)
     }
 }
 
-/* Without a member list, the metrics still have the IDs of a member's peers. A member without a leader is no
- * witness, because it may itself be cut off. */
-static void find_unlisted_peers(struct evaluation *e)
+/* Reports unlisted peers to which a witness has no connection, or from which it hears nothing. Only a member with a
+ * leader is a witness, because another may itself be cut off. */
+static void report_unlisted_peers(struct evaluation *e)
 {
     struct unlisted unlisted = count_unlisted(e);
     FOR_EACH_MEMBER (e->now, witness) {
@@ -511,7 +533,8 @@ static void find_unlisted_peers(struct evaluation *e)
                              known) {
             uint64_t id = series_member(known, "Remote");
             bool is_lost = !is_connected(witness, id);
-            if (!is_unlisted(e, known) || !(is_lost || (leads && is_silent_to(e, witness, id)))) {
+            if (!is_unlisted(e, known) ||
+                !(is_lost || (leads && is_unheard_by_leader(e, witness, id)))) {
                 continue;
             }
             const struct member_sample peer = {.id = id,
@@ -539,8 +562,8 @@ static const char *summarize_down(const struct evaluation *e, const struct membe
     if (member_has_timed_out(member) && code == CONN_ERROR_SILENT) {
         return "the member is frozen, or has just been cut off";
     }
-    /* Only errors before CONN_ERROR_LOOKUP replace the summary: they need a process that responds, or are not the
-     * member's fault. */
+    /* enum conn_error has the most specific errors first. Those before CONN_ERROR_LOOKUP replace the summary,
+     * because they need a process that responds, or are not the member's fault. */
     bool is_absent = code >= CONN_ERROR_LOOKUP && code != CONN_ERROR_UNKNOWN;
     code = MIN(conn_error_of(rejection), code);
     if (!is_absent && code < CONN_ERROR_LOOKUP) {
@@ -555,7 +578,7 @@ void rule_member_down(struct evaluation *e)
     struct voters voters = count_voters(e);
     if (!sample_has_all_members(e->now)) {
         rule_skip(e, NULL, e->now->health->note);
-        find_unlisted_peers(e);
+        report_unlisted_peers(e);
     }
     FOR_EACH_MEMBER (e->now, member) {
         if (!has_failed(e, member)) {
@@ -601,8 +624,8 @@ static void check_advertised_url(struct evaluation *e, const struct member_sampl
     }
 }
 
-/* A voter that keeps up with the leader is neither overloaded nor starting. At its limit of descriptors, a member
- * leaves new clients in the listen queue, and keeps a reserve for its peers. */
+/* Returns why this program cannot reach the member. If it replicates normally, it is neither overloaded nor
+ * starting, so a timeout suggests its descriptor limit, at which it accepts peers but no new clients. */
 static const char *explain_unreachable(const struct evaluation *e,
                                        const struct member_sample *member, bool is_direct)
 {
@@ -622,8 +645,9 @@ static const char *explain_unreachable(const struct evaluation *e,
 void rule_member_unreachable(struct evaluation *e)
 {
     size_t reached = 0;
-    /* These findings name the endpoints whose members are unknown. */
-    bool is_named = rule_has_reported(e, "quorum-lost") || rule_has_reported(e, "member-down");
+    /* Those two findings already name the silent endpoints whose member ID is unknown. */
+    bool are_endpoints_reported =
+        rule_has_reported(e, "quorum-lost") || rule_has_reported(e, "member-down");
     FOR_EACH_MEMBER (e->now, member) {
         reached += member->health->is_direct;
     }
@@ -631,8 +655,8 @@ void rule_member_unreachable(struct evaluation *e)
         if (e->now->is_thorough && reached >= 2) {
             check_advertised_url(e, member);
         }
-        if (member_is_running(member) || has_failed(e, member) || is_silent(e->now, NULL) ||
-            (member->id == 0 && is_named)) {
+        if (member_is_running(member) || has_failed(e, member) || are_all_silent(e->now, NULL) ||
+            (member->id == 0 && are_endpoints_reported)) {
             continue;
         }
         bool is_direct = member->id == 0 || member->is_given ||
@@ -647,7 +671,7 @@ void rule_member_unreachable(struct evaluation *e)
 static void report_leaderless_cluster(struct evaluation *e)
 {
     const char *silent = "";
-    double lasted = sample_lasted(e, is_leaderless, NULL);
+    double lasted = sample_lasted(e, has_no_leader, NULL);
     bool is_outage = lasted >= outage_seconds(e);
     bool may_be_cut_off = !e->now->health->is_complete && count_unlisted(e).lost > 0;
     FOR_EACH_MEMBER (e->now, member) {
@@ -678,12 +702,13 @@ static void report_leaderless_cluster(struct evaluation *e)
                            : DIAGNOSE_ALL_MEMBERS);
 }
 
-/* Members without a leader get no test requests, so those cannot show this outage. */
+/* Reports that earlier samples of the window had no leader. The test requests of rules_service.c miss such an
+ * outage, because members without a leader get none. */
 static void report_past_outage(struct evaluation *e)
 {
     size_t count = 0;
     for (size_t i = 0; i < e->count; i++) {
-        count += is_leaderless(e->samples[i], NULL);
+        count += has_no_leader(e->samples[i], NULL);
     }
     if (count > 0) {
         rule_report_symptom(
@@ -698,10 +723,10 @@ void rule_no_leader(struct evaluation *e)
 {
     static const struct past_event outages = {"no_leader", "the member had no leader",
                                               "its clients could not write", READ_LOG};
-    if (is_silent(e->now, NULL) || rule_has_reported(e, "quorum-lost")) {
+    if (are_all_silent(e->now, NULL) || rule_has_reported(e, "quorum-lost")) {
         return;
     }
-    if (is_leaderless(e->now, NULL)) {
+    if (has_no_leader(e->now, NULL)) {
         report_leaderless_cluster(e);
         return;
     }
@@ -719,8 +744,9 @@ void rule_no_leader(struct evaluation *e)
     }
 }
 
-/* A new leader needs a moment to hear from everyone, so one sample is not enough if there are two. */
-void rule_tolerance(struct evaluation *e)
+/* Reports that the leader tolerates fewer failures than the cluster's size allows. The previous sample must agree,
+ * because a new leader needs a moment to hear from everyone. */
+void rule_failure_tolerance(struct evaluation *e)
 {
     const Etcdcpb__FailureTolerance *now = e->now->health->tolerance;
     const Etcdcpb__FailureTolerance *before = sample_previous(e)->health->tolerance;

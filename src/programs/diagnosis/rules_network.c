@@ -1,4 +1,13 @@
-/* Rules about the links between members, and about their clocks. */
+/* Health rules about the peer links between members, and about their clocks. rules.def lists the rule_*() functions,
+ * and rules.h explains the terms and helpers.
+ *
+ * The three link rules (down, lossy, slow) share check_links():
+ *
+ * 1. The rule's describe_fault() examines each directed link. The results form a matrix, faults[from * count + to].
+ * 2. Both ends of a link see its fault, so most_faulty() picks the member that has the most faulty links.
+ * 3. report_links() makes one finding for all links of that member. Steps 2 and 3 repeat for the remaining links.
+ *
+ * Connection errors are compared by their enum conn_error, in which a lower value is more specific. */
 #include "programs/diagnosis/rules.h"
 
 #include "net/tls/tls.h"
@@ -7,14 +16,15 @@
 
 /* The default heartbeat interval is 100 ms. */
 #define ROUND_TRIP_SECONDS 0.15
-/* The first observations include the time to connect. */
+/* A mean round trip since the start needs this many observations, because the first include the time to connect. */
 #define LONG_TERM_OBSERVATIONS 4
 /* An election timeout should span this many round trips, and the pauses of a busy host. */
 #define ELECTION_ROUND_TRIPS 5
 #define ELECTION_SECONDS_MIN 0.5
+/* A link is unstable from this many disconnects, or dropped messages, in the window. */
 #define DISCONNECTS 2
 #define DROPPED_MESSAGES 10
-/* TCP finds a link's capacity by losing far fewer segments. Each loss delays a request by 200 ms or more. */
+/* A link is lossy from this number and share of lost TCP segments. Normal congestion control loses far fewer. */
 #define LOST_SEGMENTS 3
 #define LOST_SHARE 0.02
 /* The rate at which a link counts as busy. Heartbeats alone take under a tenth of it. */
@@ -30,6 +40,7 @@
 
 /* ---- connection errors ----------------------------------------------------------------------- */
 
+/* The error with which member `from` fails to connect to member `to`. */
 struct dial_failure {
     const struct member_sample *from;
     const struct member_sample *to;
@@ -117,16 +128,16 @@ const char *describe_timing(const struct evaluation *e, const struct member_samp
 
 struct link_rule {
     /* Returns what is wrong with the link according to `from`, or NULL. */
-    const char *(*judge)(struct evaluation *e, const struct member_sample *from,
-                         const struct member_sample *to);
+    const char *(*describe_fault)(struct evaluation *e, const struct member_sample *from,
+                                  const struct member_sample *to);
     const char *summary;
     const char *command;
     bool quotes_errors; /* A connection error replaces the summary, and follows the evidence. */
 };
 
-/* Returns the bytes per second on a link of the member that carries a snapshot, or carries much data and yet loses
- * segments or leaves its receiver a whole window behind; else -1. A firewall may spare established connections too, but
- * then they keep up. */
+/* Returns the bytes per second on a link of the member that seems out of bandwidth, or -1 if there is none. Such a
+ * link carries a snapshot, or carries much data while it loses segments or its receiver is a whole window behind.
+ * Traffic alone is no proof: a firewall may block only new connections. */
 static double saturated_rate(const struct evaluation *e, const struct member_sample *member)
 {
     FOR_EACH_MEMBER (e->now, to) {
@@ -153,8 +164,8 @@ static double saturated_rate(const struct evaluation *e, const struct member_sam
     return -1;
 }
 
-/* Returns true if the error shows that this program accepted the server's certificate. In TLS 1.3, a server rejects
- * a client after the client's handshake, which may look like a closed connection. */
+/* Returns true if the outcome of a peer URL test shows that this program accepted the server's certificate. In TLS
+ * 1.3, a server rejects a client after the client's handshake, which may look like a closed connection. */
 static bool was_verified(const char *error)
 {
     return error != NULL && (conn_error_of(error) == CONN_ERROR_OWN_REJECTED ||
@@ -162,8 +173,9 @@ static bool was_verified(const char *error)
                               !slice_starts(slice_str(error), SLICE(TLS_HANDSHAKE_FAILED))));
 }
 
-/* Returns what this program's own connection to the peer URL shows. It has no peer certificate, and its CA is that of
- * the peers only if it has verified one of them. */
+/* Returns the error of this program's test connection to the member's peer URL, or CONN_ERROR_UNKNOWN if there is
+ * none that is the member's fault. This program has no peer certificate, so its own rejection is expected. An
+ * untrusted certificate counts only if it has verified some peer's, which shows that it has the right CA. */
 static enum conn_error peer_url_fault(const struct evaluation *e,
                                       const struct member_sample *member)
 {
@@ -204,8 +216,8 @@ static size_t most_faulty(const struct evaluation *e, const char *const *faults)
     return worst;
 }
 
-/* Reports a link fault without the members' connection errors, which need a login and etcd.c. Their peer ports and
- * certificates are used instead. */
+/* Reports a link fault when the members' own connection errors, which need a login and etcd.c, are unavailable. The
+ * reason comes from the tests of their peer URLs, or from their exported CAs. */
 static void report_without_errors(struct evaluation *e, const struct link_rule *rule,
                                   const struct member_sample *member, const char *evidence)
 {
@@ -231,7 +243,8 @@ static void report_without_errors(struct evaluation *e, const struct link_rule *
                 text_clauses(e, evidence, reason), rule->command);
 }
 
-/* Without a member list, an endpoint may be a second one of the same member, or belong to another cluster. */
+/* Returns true if the two are distinct members of one cluster. Without a member list, an endpoint may be a second
+ * one of the same member, or belong to another cluster. */
 static bool are_peers(const struct evaluation *e, const struct member_sample *from,
                       const struct member_sample *to)
 {
@@ -241,6 +254,7 @@ static bool are_peers(const struct evaluation *e, const struct member_sample *fr
              !metrics_omit_member(from->metrics, to->id)));
 }
 
+/* Reports the faulty links of one member, with the most specific cause that can be found. */
 static void report_links(struct evaluation *e, const struct link_rule *rule,
                          const struct member_sample *member, const char *evidence)
 {
@@ -283,9 +297,8 @@ static void report_links(struct evaluation *e, const struct link_rule *rule,
     rule_report(e, SEVERITY_WARNING, member, summary, evidence, rule->command);
 }
 
-/* Both ends report a faulty link. The member that most of them have in common is named for all of its links,
- * and so on for the remaining ones. A link to a member that is down is a matter of rule_member_down(). */
-static void blame_links(struct evaluation *e, const struct link_rule *rule)
+/* Runs a link rule: see the top of this file. Links to a member that is down are left to rule_member_down(). */
+static void check_links(struct evaluation *e, const struct link_rule *rule)
 {
     const struct member_sample *members = e->now->members;
     size_t count = e->now->count;
@@ -305,7 +318,7 @@ static void blame_links(struct evaluation *e, const struct link_rule *rule)
             bool has_errors = rule->quotes_errors && member_evidence(&members[i]) != NULL;
             if (are_peers(e, &members[i], &members[k]) &&
                 (has_errors || rule_has_metrics(e, &members[i])) && may_run) {
-                faults[i * count + k] = rule->judge(e, &members[i], &members[k]);
+                faults[i * count + k] = rule->describe_fault(e, &members[i], &members[k]);
             }
         }
     }
@@ -324,6 +337,7 @@ static void blame_links(struct evaluation *e, const struct link_rule *rule)
     }
 }
 
+/* Returns true if `from` has no connection to `to`, and should have one. */
 static bool is_disconnected(const struct member_sample *from, const struct member_sample *to)
 {
     if (from == NULL || from->metrics == NULL) {
@@ -341,32 +355,34 @@ static bool is_disconnected(const struct member_sample *from, const struct membe
            (report != NULL ? is_reported : is_needed && (active == 0 || !member_is_etcdc(from)));
 }
 
-static const char *judge_down(struct evaluation *e, const struct member_sample *from,
-                              const struct member_sample *to)
+/* Finds a link that was disconnected, or could not be dialed, in both of the last two samples. */
+static const char *describe_down_link(struct evaluation *e, const struct member_sample *from,
+                                      const struct member_sample *to)
 {
     const struct sample *previous = sample_previous(e);
     const struct member_sample *to_before = sample_find(previous, to->id);
     bool was_running = to_before != NULL && member_is_running(to_before);
-    /* If the peer does not respond here either, nothing shows that the link is at fault. */
-    bool is_proved =
+    /* Blame the link only if the peer is known to run, or if `from` has a leader and no member was reported as down. */
+    bool is_link_to_blame =
         (member_is_running(to) && was_running) ||
         (member_has_leader(from) && !member_is_running(to) && !rule_has_reported(e, "member-down"));
     const struct member_sample *from_before = sample_find(previous, from->id);
-    if (is_proved && is_disconnected(from, to) && is_disconnected(from_before, to)) {
+    if (is_link_to_blame && is_disconnected(from, to) && is_disconnected(from_before, to)) {
         return "no connection";
     }
     bool cannot_dial =
         dial_failure_of(from, to).link != NULL && dial_failure_of(from_before, to).link != NULL;
-    return is_proved && cannot_dial && !(member_uptime(e, to) < REDIAL_SECONDS) ? "a faulty link"
-                                                                                : NULL;
+    return is_link_to_blame && cannot_dial && !(member_uptime(e, to) < REDIAL_SECONDS)
+               ? "a faulty link"
+               : NULL;
 }
 
 void rule_link_down(struct evaluation *e)
 {
-    static const struct link_rule rule = {judge_down, "peer connections are down",
+    static const struct link_rule rule = {describe_down_link, "peer connections are down",
                                           "journalctl -u etcd -g 'peer became inactive|rejected'",
                                           true};
-    blame_links(e, &rule);
+    check_links(e, &rule);
 }
 
 /* Returns true unless the member was down or restarted in the window, which breaks its links too. */
@@ -381,7 +397,8 @@ struct segments {
     double lost;
 };
 
-/* The counts begin again with each connection. */
+/* Adds the TCP segments that `from` sent and lost on the link during the window. Adds nothing if the counts have
+ * fallen, because they restart with each connection. */
 static void add_segments(const struct evaluation *e, const struct member_sample *from,
                          const struct member_sample *to, struct segments *sum)
 {
@@ -394,8 +411,8 @@ static void add_segments(const struct evaluation *e, const struct member_sample 
     }
 }
 
-static const char *judge_lossy(struct evaluation *e, const struct member_sample *from,
-                               const struct member_sample *to)
+static const char *describe_lossy_link(struct evaluation *e, const struct member_sample *from,
+                                       const struct member_sample *to)
 {
     const struct member_sample *before = member_before(e, from);
     if (before == NULL) {
@@ -426,9 +443,9 @@ static const char *judge_lossy(struct evaluation *e, const struct member_sample 
 
 void rule_link_lossy(struct evaluation *e)
 {
-    static const struct link_rule rule = {judge_lossy, "peer connections are unstable",
+    static const struct link_rule rule = {describe_lossy_link, "peer connections are unstable",
                                           SHOW_SOCKETS, false};
-    blame_links(e, &rule);
+    check_links(e, &rule);
 }
 
 static double mean_round_trip(const struct member_sample *from, const struct member_sample *before,
@@ -441,10 +458,11 @@ static double mean_round_trip(const struct member_sample *from, const struct mem
     return count >= (before == NULL ? LONG_TERM_OBSERVATIONS : 1) ? sum / count : NAN;
 }
 
-/* Upstream's histogram gets an observation only every 30 seconds. Its mean since the start can show that a
+/* Finds a link with a long round trip. It uses etcd.c's gauge, or else the histogram's mean in the window. Upstream
+ * adds an observation only every 30 seconds, so the last resort is the mean since the start, which can show that a
  * link is slow, but not that it is fast now. */
-static const char *judge_slow(struct evaluation *e, const struct member_sample *from,
-                              const struct member_sample *to)
+static const char *describe_slow_link(struct evaluation *e, const struct member_sample *from,
+                                      const struct member_sample *to)
 {
     const struct member_sample *before = member_before(e, from);
     double now =
@@ -468,13 +486,14 @@ static const char *judge_slow(struct evaluation *e, const struct member_sample *
 
 void rule_link_slow(struct evaluation *e)
 {
-    static const struct link_rule rule = {judge_slow, "peer connections are slow", SHOW_SOCKETS,
-                                          false};
-    blame_links(e, &rule);
+    static const struct link_rule rule = {describe_slow_link, "peer connections are slow",
+                                          SHOW_SOCKETS, false};
+    check_links(e, &rule);
 }
 
 /* ---- clocks ---------------------------------------------------------------------------------- */
 
+/* The range, in seconds, by which a member's clock is ahead of this host's. */
 struct offset {
     double min;
     double max;
@@ -482,7 +501,7 @@ struct offset {
 
 /* The Date header has whole seconds, so each sample gives a range. Earlier samples narrow it, back to one
  * that contradicts it because a clock was set. */
-static struct offset offset_of(const struct evaluation *e, const struct member_sample *member)
+static struct offset clock_offset_of(const struct evaluation *e, const struct member_sample *member)
 {
     struct offset offset = {NAN, NAN};
     if (member->metrics == NULL) {
@@ -501,7 +520,7 @@ static struct offset offset_of(const struct evaluation *e, const struct member_s
     return offset;
 }
 
-static double middle(struct offset offset)
+static double midpoint(struct offset offset)
 {
     return (offset.min + offset.max) / 2;
 }
@@ -511,8 +530,9 @@ static bool is_skewed(struct offset a, struct offset b)
     return a.min - b.max > SKEW_SECONDS || b.min - a.max > SKEW_SECONDS;
 }
 
-/* The reference is the clock that most members agree with, and among those the nearest to this host's. */
-void rule_clock(struct evaluation *e)
+/* Reports members whose clock differs from the reference: the clock that most members agree with, and among those
+ * the nearest to this host's. */
+void rule_clock_skew(struct evaluation *e)
 {
     const struct member_sample *members = e->now->members;
     size_t count = e->now->count;
@@ -520,7 +540,7 @@ void rule_clock(struct evaluation *e)
     size_t reference = 0;
     size_t least_skewed = SIZE_MAX;
     for (size_t i = 0; i < count; i++) {
-        offsets[i] = offset_of(e, &members[i]);
+        offsets[i] = clock_offset_of(e, &members[i]);
         if (count > 1 && rule_has_metrics(e, &members[i]) && isnan(offsets[i].min)) {
             rule_skip(e, &members[i], "its response has no Date header");
         }
@@ -530,7 +550,7 @@ void rule_clock(struct evaluation *e)
         for (size_t k = 0; k < count; k++) {
             skewed += is_skewed(offsets[i], offsets[k]);
         }
-        bool is_nearer = fabs(middle(offsets[i])) < fabs(middle(offsets[reference]));
+        bool is_nearer = fabs(midpoint(offsets[i])) < fabs(midpoint(offsets[reference]));
         if (!isnan(offsets[i].min) &&
             (skewed < least_skewed || (skewed == least_skewed && is_nearer))) {
             reference = i;
@@ -538,7 +558,7 @@ void rule_clock(struct evaluation *e)
         }
     }
     for (size_t i = 0; i < count; i++) {
-        double ahead = middle(offsets[i]) - middle(offsets[reference]);
+        double ahead = midpoint(offsets[i]) - midpoint(offsets[reference]);
         if (is_skewed(offsets[i], offsets[reference])) {
             rule_report(e, SEVERITY_WARNING, &members[i], "the clock differs",
                         arena_printf(e->arena, "it is about %s %s that of %s",

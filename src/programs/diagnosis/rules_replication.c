@@ -1,4 +1,5 @@
-/* Rules about the progress of replication, and about elections. */
+/* Health rules about the progress of replication, and about elections. rules.def lists the rule_*() functions, and
+ * rules.h explains the terms and helpers. */
 #include "programs/diagnosis/rules.h"
 
 /* A healthy member applies a committed entry within a round trip and an fsync. */
@@ -14,7 +15,8 @@
 /* An older timeout is only information, because the cluster may have recovered. */
 #define FRESH_TIMEOUT_NS (10 * NS_PER_SEC)
 
-static double applied_of(const struct member_sample *member)
+/* Returns the member's applied index, from its metrics or else its status; NAN if unknown. */
+static double applied_index_of(const struct member_sample *member)
 {
     double applied = member_metric(member, "etcd_server_proposals_applied_total");
     bool has_status = member != NULL && member->health->status != NULL;
@@ -22,11 +24,12 @@ static double applied_of(const struct member_sample *member)
                                         : applied;
 }
 
-static double committed_of(const struct sample *sample)
+/* Returns the highest index that any member knows to be committed. */
+static double commit_index_of(const struct sample *sample)
 {
     double highest = 0;
     FOR_EACH_MEMBER (sample, member) {
-        double applied = applied_of(member);
+        double applied = applied_index_of(member);
         double committed = member_metric(member, "etcd_server_proposals_committed_total");
         highest = MAX(applied, highest);
         highest = MAX(committed, highest);
@@ -36,36 +39,38 @@ static double committed_of(const struct sample *sample)
 
 /* Reports a member that has not applied what was committed in an earlier sample. Members respond at different times,
  * so a difference within one sample proves nothing. */
-void rule_lag(struct evaluation *e)
+void rule_member_lags(struct evaluation *e)
 {
     const struct sample *earlier = sample_earlier(e, LAG_SECONDS);
     FOR_EACH_MEMBER (e->now, member) {
-        double applied = applied_of(member);
+        double applied = applied_index_of(member);
         if (isnan(applied) && !rule_has_metrics(e, member)) {
             continue;
         }
         if (earlier == NULL) {
             rule_skip(e, member, SKIP_NEEDS_RATES);
-        } else if (applied < committed_of(earlier)) {
+        } else if (applied < commit_index_of(earlier)) {
             rule_report_symptom(
                 e, SEVERITY_WARNING, member, "the member lags",
                 arena_printf(e->arena,
                              "it has not applied %.0f committed entries, some of which are "
                              "more than %s old",
-                             committed_of(e->now) - applied, text_seconds(e, LAG_SECONDS)),
+                             commit_index_of(e->now) - applied, text_seconds(e, LAG_SECONDS)),
                 "etcdctl top");
         }
     }
 }
 
+/* Returns true if the member had pending proposals in `sample`, and has applied nothing since. */
 static bool is_stuck(const struct sample *sample, const struct member_sample *member)
 {
     const struct member_sample *then = sample_find(sample, member->id);
     return member_metric(then, "etcd_server_proposals_pending") > 0 &&
-           applied_of(then) == applied_of(member);
+           applied_index_of(then) == applied_index_of(member);
 }
 
-/* A linearizable read needs only small messages between the peers, and no disk. */
+/* Returns the summary for stalled writes, which notes if a linearizable read passes. Such a read needs only small
+ * peer messages and no disk, so this narrows down the cause. */
 static const char *summarize_stall(const struct member_sample *member)
 {
     const struct health_probe *probe = member->health->probe;
@@ -74,18 +79,20 @@ static const char *summarize_stall(const struct member_sample *member)
                : "writes do not complete";
 }
 
-/* Reports writes that fail or time out. They are counted, because a client that gives up and retries later leaves
- * samples without a pending write. */
+/* Reports writes that fail or time out. This catches what is_stuck() alone would miss: a client that gives up and
+ * retries later leaves samples without a pending write. */
 static void check_failed_writes(struct evaluation *e, const struct member_sample *member,
                                 const struct member_sample *before)
 {
     double failed = member_increase(member, before, "etcd_server_proposals_failed_total");
-    double applied = applied_of(member) - applied_of(before);
+    double applied = applied_index_of(member) - applied_index_of(before);
     const Etcdcpb__LogWarning *timeout = find_write_timeout(member);
     size_t stuck = 0;
     for (size_t i = 0; i < e->count; i++) {
         stuck += is_stuck(e->samples[i], member);
     }
+    /* If nothing was applied, one failure or being stuck in most samples is enough. Otherwise failures must be
+     * frequent. */
     if (applied == 0 ? failed > 0 || 2 * stuck > e->count
                      : failed >= 2 && failed > FAILED_WRITES_SHARE * applied) {
         rule_report_symptom(
@@ -122,10 +129,10 @@ void rule_writes_stalled(struct evaluation *e, const struct member_sample *membe
         }
         return;
     }
-    /* While other members apply entries, clients can use those. */
+    /* The stall is critical only if no other member is further ahead, because clients could use that one. */
     bool is_everywhere = true;
     FOR_EACH_MEMBER (e->now, other) {
-        is_everywhere = is_everywhere && !(applied_of(other) > applied_of(member));
+        is_everywhere = is_everywhere && !(applied_index_of(other) > applied_index_of(member));
     }
     bool is_long = lasted >= STALL_SECONDS && lasted >= outage_seconds(e);
     e->is_provisional = e->is_provisional || (is_everywhere && !is_long);
@@ -138,17 +145,17 @@ void rule_writes_stalled(struct evaluation *e, const struct member_sample *membe
                         READ_LOG);
 }
 
-/* Returns the number of leader changes in 15 minutes. For upstream etcd it is a mean: that has only a count since
- * its start, which includes the first leader. */
+/* Returns the number of leader changes in the last 15 minutes. Upstream etcd counts them only since its start,
+ * including the first leader, so for it this is the mean per 15 minutes. */
 static double recent_elections(struct evaluation *e, const struct member_sample *member)
 {
     double recent = member_metric(member, "etcdc_server_recent_leader_changes");
     double all = member_metric(member, "etcd_server_leader_changes_seen_total") - 1;
-    double quarters = member_uptime(e, member) / (15 * MINUTE);
+    double quarter_hours = member_uptime(e, member) / (15 * MINUTE);
     if (!isnan(recent)) {
         return recent;
     }
-    double mean = quarters > 1 ? all / quarters : all;
+    double mean = quarter_hours > 1 ? all / quarter_hours : all;
     if (all >= ELECTIONS_IN_QUARTER_HOUR && mean < ELECTIONS_IN_QUARTER_HOUR) {
         rule_skip(e, member, "it does not export when its earlier elections were");
     }

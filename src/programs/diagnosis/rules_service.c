@@ -1,22 +1,26 @@
-/* Rules about whether each member serves its clients: by its own account, and by test requests. */
+/* Health rules about whether each member serves its clients, judged by its own metrics and status, and by test
+ * requests: a linearizable read and a lease look-up, which the survey sends for each thorough sample.
+ *
+ * rules.def lists the rule_*() functions, and rules.h explains the terms and helpers. */
 #include "programs/diagnosis/rules.h"
 
-/* A rolling restart causes one restart, and its rollback another. */
+/* This many restarts are a crash loop. A rolling restart causes one, and its rollback another. */
 #define RESTARTS 3
 /* A member that has run for this long has left its crash loop. */
 #define STABLE_SECONDS (5 * MINUTE)
 /* The start time and the Date header each have whole seconds. */
 #define UPTIME_ERROR_SECONDS 2
-/* A test takes three round trips at most, so 300 ms across regions. */
+/* A test request is slow above this. It takes three round trips at most, so 300 ms across regions. */
 #define SLOW_TEST_NS (500 * NS_PER_MS)
 /* Requests time out after about this long. */
 #define OUTAGE_SECONDS 5.0
 
 /* ---- the members' own account ---------------------------------------------------------------- */
 
+/* Returns how often the process's start time has advanced between the samples. */
 static uint32_t restarts_in_window(const struct evaluation *e, const struct member_sample *member)
 {
-    /* A step of the clock moves the start time too, but leaves the uptime. */
+    /* A long uptime rules out a restart: then a changed start time only means that the clock was set. */
     double window = (double)(e->now->ended - e->samples[0]->began) / (double)NS_PER_SEC;
     if (member_uptime(e, member) > window + UPTIME_ERROR_SECONDS) {
         return 0;
@@ -32,6 +36,8 @@ static uint32_t restarts_in_window(const struct evaluation *e, const struct memb
     return count;
 }
 
+/* Reports a crash loop, from the samples or from the restarts that peers have seen. A thorough sample also reports a
+ * single restart during the window. */
 void rule_restarts(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
@@ -85,6 +91,7 @@ static const char *unavailable_reason(const struct member_sample *member)
                : NULL;
 }
 
+/* Reports a member that declares itself unavailable in two consecutive samples. */
 void rule_not_serving(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
@@ -103,8 +110,8 @@ void rule_not_serving(struct evaluation *e)
 
 /* ---- test requests --------------------------------------------------------------------------- */
 
-/* Returns the outcome of a test; `member` may be NULL. Upstream's learners serve neither test, and a gRPC proxy
- * serves the member list itself. */
+/* Returns the outcome of a test, or zeros if it says nothing about the member, which may be NULL. Upstream's
+ * learners serve neither test, and a gRPC proxy responds to the read, a member list request, itself. */
 static struct health_outcome outcome_of(const struct member_sample *member, enum health_test test)
 {
     const struct health_probe *probe = member == NULL ? NULL : member->health->probe;
@@ -129,7 +136,8 @@ static struct health_outcome outcome_of(const struct member_sample *member, enum
     return outcome;
 }
 
-struct tally {
+/* The outcomes of one test on one member, over all samples. */
+struct test_counts {
     size_t passed;
     size_t slow; /* a subset of `passed` */
     size_t failed;
@@ -137,22 +145,23 @@ struct tally {
     const char *error; /* the last error */
 };
 
-static struct tally tally_of(const struct evaluation *e, const struct member_sample *member,
-                             enum health_test test)
+static struct test_counts count_outcomes(const struct evaluation *e,
+                                         const struct member_sample *member, enum health_test test)
 {
-    struct tally tally = {0};
+    struct test_counts test_counts = {0};
     for (size_t i = 0; i < e->count; i++) {
         struct health_outcome outcome =
             outcome_of(i + 1 == e->count ? member : sample_find(e->samples[i], member->id), test);
-        tally.passed += outcome.has_passed;
-        tally.slow += outcome.has_passed && outcome.took_ns > SLOW_TEST_NS;
-        tally.failed += outcome.error != NULL;
-        tally.error = outcome.error != NULL ? outcome.error : tally.error;
-        tally.longest_ns = MAX(outcome.took_ns, tally.longest_ns);
+        test_counts.passed += outcome.has_passed;
+        test_counts.slow += outcome.has_passed && outcome.took_ns > SLOW_TEST_NS;
+        test_counts.failed += outcome.error != NULL;
+        test_counts.error = outcome.error != NULL ? outcome.error : test_counts.error;
+        test_counts.longest_ns = MAX(outcome.took_ns, test_counts.longest_ns);
     }
-    return tally;
+    return test_counts;
 }
 
+/* Returns true if the test read has failed on every voter that is not down. */
 static bool fails_everywhere(const struct sample *sample, const struct member_sample *)
 {
     FOR_EACH_MEMBER (sample, member) {
@@ -164,20 +173,20 @@ static bool fails_everywhere(const struct sample *sample, const struct member_sa
     return true;
 }
 
-/* Returns true after a finding. */
+/* Reports test requests that fail, or of which at least two and a third are slow. Returns true after a finding. */
 static bool check_test(struct evaluation *e, const struct member_sample *member,
                        enum health_test test)
 {
     const char *what = test == HEALTH_TEST_READ ? "linearizable reads" : "lease requests";
-    struct tally tally = tally_of(e, member, test);
-    size_t sent = tally.passed + tally.failed;
-    if (tally.failed > 0) {
+    struct test_counts test_counts = count_outcomes(e, member, test);
+    size_t sent = test_counts.passed + test_counts.failed;
+    if (test_counts.failed > 0) {
         bool is_outage = sample_lasted(e, fails_everywhere, NULL) >= OUTAGE_SECONDS;
         e->is_provisional = e->is_provisional || (!is_outage && fails_everywhere(e->now, NULL));
         rule_report_symptom(e, is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
                             arena_printf(e->arena, "%s fail", what),
                             arena_printf(e->arena, "%zu of %zu test requests failed: %s%s",
-                                         tally.failed, sent, tally.error,
+                                         test_counts.failed, sent, test_counts.error,
                                          test == HEALTH_TEST_LEASE
                                              ? "; like renewals, they need a connection to the "
                                                "leader's peer URL, so leases may expire"
@@ -185,13 +194,13 @@ static bool check_test(struct evaluation *e, const struct member_sample *member,
                             READ_LOG);
         return true;
     }
-    if (tally.slow >= 2 && member_has_delayed(e, member)) {
+    if (test_counts.slow >= 2 && member_has_delayed(e, member)) {
         rule_skip(e, member, "a rate limit may have delayed the test requests");
-    } else if (tally.slow >= 2 && 3 * tally.slow >= sent) {
+    } else if (test_counts.slow >= 2 && 3 * test_counts.slow >= sent) {
         const char *times =
-            arena_printf(e->arena, "%zu of %zu test requests took from %s to %s", tally.slow, sent,
-                         text_seconds(e, (double)SLOW_TEST_NS / (double)NS_PER_SEC),
-                         text_seconds(e, (double)tally.longest_ns / (double)NS_PER_SEC));
+            arena_printf(e->arena, "%zu of %zu test requests took from %s to %s", test_counts.slow,
+                         sent, text_seconds(e, (double)SLOW_TEST_NS / (double)NS_PER_SEC),
+                         text_seconds(e, (double)test_counts.longest_ns / (double)NS_PER_SEC));
         rule_report_symptom(e, SEVERITY_WARNING, member,
                             arena_printf(e->arena, "%s are slow", what),
                             text_clauses(e, times, describe_traffic(e, member)), READ_LOG);
@@ -200,9 +209,10 @@ static bool check_test(struct evaluation *e, const struct member_sample *member,
     return false;
 }
 
-void rule_probes(struct evaluation *e)
+/* Reports failed or slow test requests, or that none could be sent. */
+void rule_test_requests(struct evaluation *e)
 {
-    bool has_proof = false;
+    bool has_passed_test = false;
     bool has_voter = false; /* A learner accepts no login. */
     if (!e->now->is_thorough) {
         return;
@@ -213,17 +223,17 @@ void rule_probes(struct evaluation *e)
             check_test(e, member, HEALTH_TEST_LEASE)) {
             continue;
         }
-        if (tally_of(e, member, HEALTH_TEST_READ).passed +
-                tally_of(e, member, HEALTH_TEST_LEASE).passed >
+        if (count_outcomes(e, member, HEALTH_TEST_READ).passed +
+                count_outcomes(e, member, HEALTH_TEST_LEASE).passed >
             0) {
-            has_proof = true;
+            has_passed_test = true;
         } else {
             rule_skip(e, member, "no test request has reached it, or this user may send none");
         }
     }
     if (e->now->login_error != NULL && has_voter && !rule_has_fault(e)) {
         rule_report_symptom(e, SEVERITY_WARNING, NULL, "logins fail", "", READ_LOG);
-    } else if (!has_proof && !rule_has_fault(e)) {
+    } else if (!has_passed_test && !rule_has_fault(e)) {
         rule_report(e, SEVERITY_WARNING, NULL, "the service could not be tested",
                     "no member has served a test request; name a voter in --endpoints, and log in "
                     "if authentication is enabled",

@@ -1,4 +1,5 @@
-/* Rules about the data, the disks, the quota and the backup. */
+/* Health rules about data consistency, the disks, the backend quota and the backup. rules.def lists the rule_*()
+ * functions, and rules.h explains the terms and helpers. A "share" is a fraction from 0 to 1. */
 #include "programs/diagnosis/rules.h"
 
 #include <stdlib.h>
@@ -8,8 +9,10 @@
 #define DB_QUOTA "etcd_server_quota_backend_bytes"
 
 #define STALL_CRITICAL_SECONDS 5.0
+/* Shares of the backend quota. */
 #define QUOTA_CRITICAL 0.9
 #define QUOTA_WARNING 0.8
+/* Growth is reported if it would reach the quota within this time. */
 #define GROWTH_HORIZON (4 * HOUR)
 /* A sample that is shorter than COMPACTION_INTERVAL may be a burst, and warns only this far ahead. */
 #define BURST_HORIZON HOUR
@@ -17,8 +20,10 @@
 #define COMPACTION_INTERVAL (5 * MINUTE)
 /* Automatic compaction runs at least hourly, once it has begun. */
 #define COMPACTION_OVERDUE (2 * HOUR)
+/* Uncompacted history is reported from this many revisions on, and is negligible below SHORT_HISTORY. */
 #define HISTORY_REVISIONS 100000
 #define SHORT_HISTORY 10
+/* Free space in a smaller database file is not reported. */
 #define UNUSED_SIZE_MIN 200e6
 /* With less free space, a member runs on what it has preallocated. */
 #define FREE_BYTES_MIN 8e6
@@ -57,9 +62,9 @@ static const char *explain_no_status(const struct evaluation *e)
     return reason;
 }
 
-/* Finds an error such as "memberID:123 alarm:NOSPACE " in a status, or "ALARM NOSPACE" in /health, which names
- * only one alarm. The member is NULL if it is unknown. The Alarm request is not used, because it is a Raft
- * entry and needs a quorum. */
+/* Returns true if the alarm is active, and sets *out to its member if that is known. It looks for "memberID:123
+ * alarm:NOSPACE " in a status, or "ALARM NOSPACE" in /health, which names only one alarm. If neither is available,
+ * it marks the rule as skipped. The Alarm request is not used, because it needs a quorum. */
 static bool has_alarm(struct evaluation *e, const char *type, const struct member_sample **out)
 {
     const char *in_status = arena_printf(e->arena, "alarm:%s", type);
@@ -86,10 +91,10 @@ static bool has_alarm(struct evaluation *e, const char *type, const struct membe
     return is_active;
 }
 
-/* Returns the status if the member has applied nothing for a second: then its index and revision belong
- * together, although upstream etcd reads them at different times. */
-static const Etcdserverpb__StatusResponse *settled_status(const struct evaluation *e,
-                                                          const struct member_sample *member)
+/* Returns the status if the member has applied nothing for a second, and otherwise NULL. Only then do its index and
+ * revision belong together, because upstream etcd reads them at different times. */
+static const Etcdserverpb__StatusResponse *idle_status(const struct evaluation *e,
+                                                       const struct member_sample *member)
 {
     const struct sample *earlier = sample_earlier(e, 1);
     const struct member_sample *then = earlier == NULL ? NULL : sample_find(earlier, member->id);
@@ -101,14 +106,15 @@ static const Etcdserverpb__StatusResponse *settled_status(const struct evaluatio
                : NULL;
 }
 
+/* Reports the member if, among the idle members at its applied index, at least half have another revision. */
 static void compare_revisions(struct evaluation *e, const struct member_sample *member)
 {
-    const Etcdserverpb__StatusResponse *own = settled_status(e, member);
+    const Etcdserverpb__StatusResponse *own = idle_status(e, member);
     const struct member_sample *witness = NULL;
     size_t agreeing = 0;
     size_t differing = 0;
     FOR_EACH_MEMBER (e->now, other) {
-        const Etcdserverpb__StatusResponse *theirs = settled_status(e, other);
+        const Etcdserverpb__StatusResponse *theirs = idle_status(e, other);
         if (own != NULL && theirs != NULL && own->raftappliedindex == theirs->raftappliedindex) {
             bool agrees = own->header->revision == theirs->header->revision;
             agreeing += agrees;
@@ -160,7 +166,7 @@ void rule_inconsistent(struct evaluation *e)
     }
 }
 
-void rule_replaced(struct evaluation *e, const struct member_sample *member)
+void rule_database_replaced(struct evaluation *e, const struct member_sample *member)
 {
     static const char name[] = "etcdc_server_replaced_databases_total";
     const struct member_sample *before = member_before(e, member);
@@ -199,7 +205,7 @@ void rule_files_lost(struct evaluation *e, const struct member_sample *member)
                              text_for_shell(probe == NULL ? "" : probe->endpoint, "URL")));
 }
 
-static const char *full_directory(struct evaluation *e, const struct member_sample *member)
+static const char *describe_full_directory(struct evaluation *e, const struct member_sample *member)
 {
     const char *name = "WAL or data";
     EXPOSITION_FOR_EACH (member->metrics, "etcdc_disk_full", each) {
@@ -220,7 +226,7 @@ void rule_disk_full(struct evaluation *e, const struct member_sample *member)
         rule_skip(e, member, SKIP_NOT_EXPORTED);
     } else if (is_low == 1) {
         rule_report(e, member_is_voter(member) ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
-                    "the disk is full", full_directory(e, member), "df -h");
+                    "the disk is full", describe_full_directory(e, member), "df -h");
     } else if (free_bytes >= 0 && free_bytes < FREE_BYTES_MIN) {
         rule_report(
             e, SEVERITY_WARNING, member, "the disk is full",
@@ -267,7 +273,12 @@ static const struct disk_operation disk_operations[] = {
     {"etcd_disk_backend_commit_duration_seconds", "database commits", 1.024},
 };
 
-/* As in the alerts, the 99th percentile counts, but one or two outliers in a few seconds do not. */
+/* Returns true if any of these holds:
+ *
+ * 1. At least three operations, and at least 1% of all, exceeded the bound.
+ * 2. None did, but the mean of five or more is over half the bound.
+ * 3. All did, and there were at least two.
+ * 4. The mean is over eight times the bound. */
 static bool is_slow(struct observations seen, double bound)
 {
     return (seen.slow >= 3 && seen.slow >= seen.count / 100) ||
@@ -276,41 +287,45 @@ static bool is_slow(struct observations seen, double bound)
 }
 
 static void report_slow_disk(struct evaluation *e, enum severity severity,
-                             const struct member_sample *member, const struct disk_operation *what,
-                             struct observations seen, const char *when, bool is_current)
+                             const struct member_sample *member,
+                             const struct disk_operation *operation, struct observations seen,
+                             const char *when, bool is_current)
 {
     rule_report(e, severity, member,
                 is_current ? "the disk is slow" : "the disk was slow, and is idle now",
                 arena_printf(e->arena, "%.0f %s %s took %s on average, and %.0f took over %s",
-                             seen.count, what->plural, when, text_seconds(e, seen.mean), seen.slow,
-                             text_seconds(e, what->bound)),
+                             seen.count, operation->plural, when, text_seconds(e, seen.mean),
+                             seen.slow, text_seconds(e, operation->bound)),
                 WATCH_DISK);
 }
 
-/* A disk without outliers may be too slow all the time. Returns true after a finding. */
-static bool check_usual_fsync(struct evaluation *e, const struct member_sample *member,
-                              const struct member_sample *before)
+/* Reports a disk on which three quarters of the fsyncs exceed USUAL_FSYNC_SECONDS: in the window or, if no fsync in
+ * the window was fast, since the start. Returns true after a finding. */
+static bool check_typical_fsync(struct evaluation *e, const struct member_sample *member,
+                                const struct member_sample *before)
 {
-    struct disk_operation what = disk_operations[0];
-    what.bound = USUAL_FSYNC_SECONDS;
+    struct disk_operation operation = disk_operations[0];
+    operation.bound = USUAL_FSYNC_SECONDS;
     struct observations recent =
-        member_observations(e->arena, member, before, what.histogram, what.bound);
+        member_observations(e->arena, member, before, operation.histogram, operation.bound);
     struct observations all =
-        member_observations(e->arena, member, NULL, what.histogram, what.bound);
+        member_observations(e->arena, member, NULL, operation.histogram, operation.bound);
     double enough = e->now->is_thorough ? 5 : 50;
     if (recent.count >= enough && recent.slow >= 0.75 * recent.count) {
-        report_slow_disk(e, SEVERITY_WARNING, member, &what, recent, "during the sample", true);
+        report_slow_disk(e, SEVERITY_WARNING, member, &operation, recent, "during the sample",
+                         true);
         return true;
     }
     if (recent.slow == recent.count && all.count >= 2 * enough && all.slow >= 0.75 * all.count) {
-        report_slow_disk(e, SEVERITY_WARNING, member, &what, all, "since its start",
+        report_slow_disk(e, SEVERITY_WARNING, member, &operation, all, "since its start",
                          recent.count > 0);
         return true;
     }
     return false;
 }
 
-/* Upstream etcd has only a histogram since its start, so the stalls of an older process may be long ago. */
+/* Reports stalled fsyncs of upstream etcd, whose histogram does not show when they happened. They are a warning only
+ * at an average of two per 15 minutes. Returns true after a finding. */
 static bool check_undated_stalls(struct evaluation *e, const struct member_sample *member)
 {
     double stalls = member_observations(e->arena, member, NULL, disk_operations[0].histogram,
@@ -329,7 +344,7 @@ static bool check_undated_stalls(struct evaluation *e, const struct member_sampl
     return true;
 }
 
-/* Returns true after a finding. */
+/* Reports the most serious kind of slow disk operation of the last 15 minutes. Returns true after a finding. */
 static bool check_past_disk(struct evaluation *e, const struct member_sample *member)
 {
     static const struct past_event wal = {"wal_stall", "the disk has stalled",
@@ -352,38 +367,42 @@ static bool check_past_disk(struct evaluation *e, const struct member_sample *me
            past_report(e, member, &commit);
 }
 
+/* Reports a slow disk. It prefers the operations in the window, then the events of the last 15 minutes, and then the
+ * histogram since the member's start. */
 void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
 {
     const struct member_sample *before = member_before(e, member);
     const struct disk_operation *fsync = &disk_operations[0];
     for (size_t i = 0; i < ARRAY_LEN(disk_operations) && before != NULL; i++) {
-        const struct disk_operation *what = &disk_operations[i];
+        const struct disk_operation *operation = &disk_operations[i];
         struct observations seen =
-            member_observations(e->arena, member, before, what->histogram, what->bound);
-        if (is_slow(seen, what->bound)) {
-            report_slow_disk(e, SEVERITY_WARNING, member, what, seen, "during the sample", true);
+            member_observations(e->arena, member, before, operation->histogram, operation->bound);
+        if (is_slow(seen, operation->bound)) {
+            report_slow_disk(e, SEVERITY_WARNING, member, operation, seen, "during the sample",
+                             true);
             return;
         }
     }
     struct observations recent =
         member_observations(e->arena, member, before, fsync->histogram, fsync->bound);
-    if (before != NULL && check_usual_fsync(e, member, before)) {
+    if (before != NULL && check_typical_fsync(e, member, before)) {
         return;
     }
+    /* Most fsyncs in the window were fast, so only past events remain to report. */
     if (before != NULL && recent.count > 2 * recent.slow) {
         check_past_disk(e, member);
         return;
     }
-    /* Without writes there is only the past, which must be clear to count as a present fault. */
+    /* The window has too few writes to judge. The fsyncs since the start make a warning only if most were slow. */
     struct observations all =
         member_observations(e->arena, member, NULL, fsync->histogram, fsync->bound);
     bool was_slow = all.slow >= 3 && all.slow >= all.count / 10;
-    bool is_clear = was_slow && all.slow > all.count / 2 && all.mean > 1.5 * fsync->bound;
-    if (!is_clear && check_past_disk(e, member)) {
+    bool is_mostly_slow = was_slow && all.slow > all.count / 2 && all.mean > 1.5 * fsync->bound;
+    if (!is_mostly_slow && check_past_disk(e, member)) {
         return;
     }
     if (was_slow) {
-        report_slow_disk(e, is_clear ? SEVERITY_WARNING : SEVERITY_INFO, member, fsync, all,
+        report_slow_disk(e, is_mostly_slow ? SEVERITY_WARNING : SEVERITY_INFO, member, fsync, all,
                          "since its start", before == NULL || recent.slow > 0);
     } else {
         rule_skip(e, member,
@@ -394,7 +413,7 @@ void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
 /* ---- space ----------------------------------------------------------------------------------- */
 
 /* Returns the number of revisions since the last compaction. Upstream's gauge is -1 before the first. */
-static double history_of(const struct member_sample *member)
+static double history_revisions(const struct member_sample *member)
 {
     double compacted = member_metric(member, "etcd_debugging_mvcc_compact_revision");
     return member_metric(member, "etcd_debugging_mvcc_current_revision") - MAX(compacted, 0);
@@ -422,8 +441,8 @@ static const char *describe_space(const struct evaluation *e, const struct membe
                         "history of %.0f revision%s",
                         text_bytes(e, member_metric(member, DB_SIZE)),
                         text_bytes(e, member_metric(member, DB_IN_USE)), text_bytes(e, quota), keys,
-                        keys == 1 ? "" : "s", history_of(member),
-                        history_of(member) == 1 ? "" : "s");
+                        keys == 1 ? "" : "s", history_revisions(member),
+                        history_revisions(member) == 1 ? "" : "s");
 }
 
 /* Returns the share of the quota, or NAN if there is none. */
@@ -433,7 +452,8 @@ static double quota_share(const struct member_sample *member, const char *size)
     return quota > 0 ? member_metric(member, size) / quota : NAN;
 }
 
-/* All members store the same data, so one finding about the fullest is enough. */
+/* Returns the member whose database fills the largest share of its quota, or NULL. All members store the same data,
+ * so one finding about it is enough. */
 static const struct member_sample *find_fullest(struct evaluation *e)
 {
     const struct member_sample *fullest = NULL;
@@ -449,7 +469,7 @@ static const struct member_sample *find_fullest(struct evaluation *e)
 
 /* Reports many leases without keys. For upstream etcd the numbers are estimates: it counts leases only since its
  * start, and any of its keys may have one. */
-void rule_leases(struct evaluation *e)
+void rule_lease_leak(struct evaluation *e)
 {
     const struct member_sample *member = find_fullest(e);
     double leases = member_metric(member, "etcdc_leases");
@@ -473,7 +493,7 @@ void rule_leases(struct evaluation *e)
     }
 }
 
-/* The command affects only the member at its endpoint. */
+/* Returns the command that defragments this member. */
 static const char *defrag_command(const struct evaluation *e, const struct member_sample *member)
 {
     const struct health_probe *probe = member->health->probe;
@@ -483,20 +503,20 @@ static const char *defrag_command(const struct evaluation *e, const struct membe
 
 /* Returns true if defragmentation is the next step. Compaction comes first, unless most of the file is free.
  * Upstream etcd counts the pages that a compaction has freed as in use until later writes, which the alarm prevents. */
-static bool may_shrink(const struct member_sample *member)
+static bool should_defragment(const struct member_sample *member)
 {
     double used = member_metric(member, DB_IN_USE) / member_metric(member, DB_SIZE);
     bool is_compacted = member_metric(member, "etcd_debugging_mvcc_compact_revision") > 0;
     bool may_overcount =
-        !member_is_etcdc(member) && history_of(member) < SHORT_HISTORY &&
+        !member_is_etcdc(member) && history_revisions(member) < SHORT_HISTORY &&
         member_metric(member, "etcd_disk_backend_defrag_duration_seconds_count") == 0;
     return used < 0.5 || (is_compacted && (used < QUOTA_WARNING || may_overcount));
 }
 
 static bool is_mostly_history(const struct member_sample *member)
 {
-    return history_of(member) >= SHORT_HISTORY &&
-           history_of(member) > 2 * member_metric(member, "etcd_debugging_mvcc_keys_total");
+    return history_revisions(member) >= SHORT_HISTORY &&
+           history_revisions(member) > 2 * member_metric(member, "etcd_debugging_mvcc_keys_total");
 }
 
 /* Returns a member whose larger quota would hold this member's database, or NULL. */
@@ -526,7 +546,7 @@ static const char *explain_size(const struct evaluation *e, const struct member_
             "%s has a smaller --quota-backend-bytes than %s (%s), so raise it and disarm any alarm",
             member->name, larger->name, text_bytes(e, member_metric(larger, DB_QUOTA)));
     }
-    if (may_shrink(member)) {
+    if (should_defragment(member)) {
         return "the file has free pages, and has not been defragmented";
     }
     if (!is_mostly_history(member)) {
@@ -543,7 +563,7 @@ static const char *explain_alarm(const struct evaluation *e, const struct member
 {
     if (!(quota_share(fullest, DB_SIZE) < 0.5)) {
         *command_out = find_larger_quota(e, fullest) != NULL ? "systemctl cat etcd"
-                       : may_shrink(fullest)                 ? defrag_command(e, fullest)
+                       : should_defragment(fullest)          ? defrag_command(e, fullest)
                                                              : FIND_SPACE;
         return explain_size(e, fullest);
     }
@@ -557,7 +577,7 @@ static const char *explain_alarm(const struct evaluation *e, const struct member
     return "a disk or the quota was full earlier, and the alarm has not been disarmed";
 }
 
-/* The fullest member decides the next step, because it would raise the alarm again. */
+/* Reports the NOSPACE alarm. The advice is for the fullest member, because that would raise the alarm again. */
 void rule_nospace(struct evaluation *e)
 {
     const struct member_sample *alarmed = NULL;
@@ -587,16 +607,18 @@ static double growth_between(const struct member_sample *after, const struct mem
 static double growth_of(const struct evaluation *e, const struct member_sample *member,
                         const struct member_sample *before)
 {
-    const struct member_sample *half = sample_find(e->samples[e->count / 2], member->id);
-    if (!member_is_same_process(half, member) || half->scraped_at <= before->scraped_at ||
-        half->scraped_at >= member->scraped_at) {
+    const struct member_sample *middle_sample = sample_find(e->samples[e->count / 2], member->id);
+    if (!member_is_same_process(middle_sample, member) ||
+        middle_sample->scraped_at <= before->scraped_at ||
+        middle_sample->scraped_at >= member->scraped_at) {
         return growth_between(member, before);
     }
-    double first = growth_between(half, before);
-    double second = growth_between(member, half);
+    double first = growth_between(middle_sample, before);
+    double second = growth_between(member, middle_sample);
     return MIN(first, second);
 }
 
+/* Reports a database whose growth would reach the quota within GROWTH_HORIZON. */
 static void check_growth(struct evaluation *e, const struct member_sample *member)
 {
     const struct member_sample *before = member_before(e, member);
@@ -606,15 +628,15 @@ static void check_growth(struct evaluation *e, const struct member_sample *membe
     }
     bool is_compacted = is_compacted_regularly(e, member);
     double growth = growth_of(e, member, before);
-    double left = member_metric(member, DB_QUOTA) - member_metric(member, DB_IN_USE);
-    if (left < growth * GROWTH_HORIZON) {
-        bool may_level_off = is_compacted && left > growth * 2 * COMPACTION_INTERVAL;
-        bool may_be_burst =
-            member_seconds(member, before) < COMPACTION_INTERVAL && left > growth * BURST_HORIZON;
+    double free_bytes_of_quota = member_metric(member, DB_QUOTA) - member_metric(member, DB_IN_USE);
+    if (free_bytes_of_quota < growth * GROWTH_HORIZON) {
+        bool may_level_off = is_compacted && free_bytes_of_quota > growth * 2 * COMPACTION_INTERVAL;
+        bool may_be_burst = member_seconds(member, before) < COMPACTION_INTERVAL &&
+                            free_bytes_of_quota > growth * BURST_HORIZON;
         rule_report_risk(e, may_level_off || may_be_burst ? SEVERITY_INFO : SEVERITY_WARNING,
                          member,
                          arena_printf(e->arena, "the quota will be reached in %s",
-                                      text_seconds(e, left / growth)),
+                                      text_seconds(e, free_bytes_of_quota / growth)),
                          arena_printf(e->arena, "if the growth of %s per second continues %s; %s",
                                       text_bytes(e, growth),
                                       is_compacted ? "despite compaction" : "without compaction",
@@ -644,7 +666,7 @@ void rule_quota(struct evaluation *e)
         in_use < 0.5 ? defrag_command(e, member) : FIND_SPACE);
 }
 
-void rule_compaction(struct evaluation *e)
+void rule_no_compaction(struct evaluation *e)
 {
     const struct member_sample *member = find_fullest(e);
     FOR_EACH_MEMBER (e->now, other) {
@@ -652,7 +674,7 @@ void rule_compaction(struct evaluation *e)
             return;
         }
     }
-    double history = history_of(member);
+    double history = history_revisions(member);
     bool is_filling = quota_share(member, DB_IN_USE) >= 0.5;
     if (is_mostly_history(member) && (is_filling || history >= HISTORY_REVISIONS)) {
         rule_report_risk(e, is_filling ? SEVERITY_WARNING : SEVERITY_INFO, NULL,

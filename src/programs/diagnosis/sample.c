@@ -1,3 +1,6 @@
+/* Accessors with which the health rules read samples (sample.h) and format their texts. rules.h documents each one.
+ *
+ * A missing metric is NAN, which fails every comparison. A parameter `before` is the same member in an older sample. */
 #include "programs/diagnosis/rules.h"
 
 #include "cli/humanize.h"
@@ -48,6 +51,7 @@ double sample_lasted(const struct evaluation *e,
 
 bool sample_has_all_members(const struct sample *sample)
 {
+    /* Without a member list, the sample is complete if it has every peer that the members' metrics name. */
     bool is_known = sample->health->is_complete;
     FOR_EACH_MEMBER (sample, member) {
         EXPOSITION_FOR_EACH (member->metrics, KNOWN_PEERS, known) {
@@ -62,6 +66,7 @@ bool sample_has_all_members(const struct sample *sample)
 
 /* ---- members --------------------------------------------------------------------------------- */
 
+/* Compares the start times. The result is false if either member is NULL or has no metrics. */
 bool member_is_same_process(const struct member_sample *a, const struct member_sample *b)
 {
     return member_metric(a, "process_start_time_seconds") ==
@@ -171,6 +176,7 @@ double member_metric(const struct member_sample *member, const char *name)
     return member == NULL ? NAN : exposition_sum(member->metrics, name);
 }
 
+/* Returns a counter's increase: all of it without an earlier value, and 0 if it has fallen. */
 static double increase(double now, double before)
 {
     return isnan(before) ? now : now < before ? 0 : now - before;

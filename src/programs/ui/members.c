@@ -1,3 +1,5 @@
+/* Serves GET /ui/members. Each request starts one sampling of the cluster (programs/diagnosis/monitor.h), which
+ * collects every member's status and metrics and runs the health rules. Its result is the JSON of members.h. */
 #include "programs/ui/members.h"
 
 #include "client/cause.h"
@@ -10,15 +12,15 @@ struct ui_members {
     struct ui *ui;
     struct monitor *monitor;
     struct loads *loads;
-    struct list queries;
+    struct list pending_requests;
 };
 
-/* A query lives in the arena of its request. */
-struct query {
+/* A request that waits for its sampling. It lives in the request's arena. */
+struct pending_request {
     struct list link;
     struct ui *ui;
     struct http_request *request;
-    struct checkup *checkup;
+    struct sampling *sampling;
 };
 
 static const char *json_bool(bool value)
@@ -77,15 +79,15 @@ static void append_member(const struct loads *loads, const struct sample *sample
     buf_append_byte(out, '}');
 }
 
-static void append_result(const struct loads *loads, const struct checkup_result *checkup,
+static void append_result(const struct loads *loads, const struct sampling_result *sampling,
                           struct buf *out)
 {
-    const struct survey_result *result = checkup->survey;
+    const struct survey_result *result = sampling->survey;
     const struct health *health = &result->health;
     buf_append_str(out, "{\"members\":[");
     for (size_t i = 0; i < health->count; i++) {
         buf_append_str(out, i == 0 ? "" : ",");
-        append_member(loads, checkup->sample, &health->members[i], out);
+        append_member(loads, sampling->sample, &health->members[i], out);
     }
     buf_append_str(out, "],\"alarms\":[");
     for (size_t i = 0; result->alarms != NULL && i < result->alarms->n_alarms; i++) {
@@ -93,7 +95,7 @@ static void append_result(const struct loads *loads, const struct checkup_result
         pbjson_encode(result->alarms->alarms[i], PBJSON_PROTO, out);
     }
     buf_printf(out, "],\"state\":\"%s\",\"leader\":\"",
-               health_state_name(diagnosis_state(&checkup->diagnosis, health)));
+               health_state_name(diagnosis_state(&sampling->diagnosis, health)));
     if (health->leader != 0) {
         buf_printf(out, "%llx", (unsigned long long)health->leader);
     }
@@ -102,7 +104,7 @@ static void append_result(const struct loads *loads, const struct checkup_result
                json_bool(health->via_proxy));
     append_text("note", health->note, out);
     buf_append_str(out, ",\"diagnosis\":");
-    diagnosis_json(&checkup->diagnosis, out);
+    diagnosis_json(&sampling->diagnosis, out);
     if (health->tolerance != NULL) {
         buf_printf(out, ",\"failureTolerance\":{\"failures\":%u", health->tolerance->failures);
         append_text("reason", health->tolerance->reason, out);
@@ -111,8 +113,8 @@ static void append_result(const struct loads *loads, const struct checkup_result
     buf_append_byte(out, '}');
 }
 
-/* The status stays an error for scripts, and the body adds the findings that explain it. */
-static void refuse_with_diagnosis(const struct query *query, const char *error,
+/* Responds with 503 and an error in the gateway's format, plus the findings that explain it. */
+static void refuse_with_diagnosis(const struct pending_request *pending, const char *error,
                                   const struct diagnosis *diagnosis)
 {
     const struct http_field type = {SLICE("Content-Type"), SLICE("application/json")};
@@ -123,52 +125,54 @@ static void refuse_with_diagnosis(const struct query *query, const char *error,
     buf_append_str(&out, ",\"diagnosis\":");
     diagnosis_json(diagnosis, &out);
     buf_append_byte(&out, '}');
-    ui__reply(query->ui, query->request, 503, &type, 1, buf_slice(&out));
+    ui__reply(pending->ui, pending->request, 503, &type, 1, buf_slice(&out));
     buf_fini(&out);
 }
 
-static void on_checkup(void *ctx, const struct checkup_result *outcome)
+/* Responds to the request: with the members, or with an error if none has responded. */
+static void on_sampling(void *ctx, const struct sampling_result *outcome)
 {
-    struct query *query = ctx;
-    struct checkup *checkup = query->checkup;
+    struct pending_request *pending = ctx;
+    struct sampling *sampling = pending->sampling;
     const struct survey_result *result = outcome->survey;
     struct buf out = {0};
-    list_del(&query->link);
+    list_del(&pending->link);
     if (result->health.state == HEALTH_UNKNOWN) {
         buf_append_str(&out, UI_NO_MEMBER);
-        bool is_explained = client_explain_timeout(query->ui->client, &out);
+        bool is_explained = client_explain_timeout(pending->ui->client, &out);
         const char *error = is_explained ? buf_cstr(&out) : result->error;
-        /* Any other status, such as that of a wrong password, is the response of a member. */
+        /* Add the diagnosis only if the cluster is unreachable. Any other status, such as for a wrong password, came
+         * from a member. */
         if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED) {
-            refuse_with_diagnosis(query, error, &outcome->diagnosis);
+            refuse_with_diagnosis(pending, error, &outcome->diagnosis);
         } else {
-            gateway_refuse(&query->ui->gateway, query->request,
+            gateway_refuse(&pending->ui->gateway, pending->request,
                            result->status < GRPC_STATUS_COUNT ? (enum grpc_status)result->status
                                                               : GRPC_UNKNOWN,
                            error);
         }
     } else {
-        struct loads *loads = query->ui->members->loads;
-        loads_record(loads, &result->health, loop_now(query->ui->options.loop));
+        struct loads *loads = pending->ui->members->loads;
+        loads_record(loads, &result->health, loop_now(pending->ui->options.loop));
         append_result(loads, outcome, &out);
-        ui__reply_json(query->ui, query->request, buf_slice(&out));
+        ui__reply_json(pending->ui, pending->request, buf_slice(&out));
     }
     buf_fini(&out);
-    checkup_free(&checkup);
+    sampling_free(&sampling);
 }
 
 void ui_members_serve(struct ui_members *members, struct http_request *request)
 {
-    struct query *query = ARENA_NEW(http_arena(request), struct query);
-    const struct checkup_options options = {.timeout_ns = MEMBERS_TIMEOUT_NS,
-                                            .wants_usage = true,
-                                            .wants_alarms = true,
-                                            .done = on_checkup,
-                                            .ctx = query};
-    query->ui = members->ui;
-    query->request = request;
-    list_add_tail(&members->queries, &query->link);
-    query->checkup = checkup_start(members->monitor, &options);
+    struct pending_request *pending = ARENA_NEW(http_arena(request), struct pending_request);
+    const struct sampling_options options = {.timeout_ns = MEMBERS_TIMEOUT_NS,
+                                             .wants_usage = true,
+                                             .wants_alarms = true,
+                                             .done = on_sampling,
+                                             .ctx = pending};
+    pending->ui = members->ui;
+    pending->request = request;
+    list_add_tail(&members->pending_requests, &pending->link);
+    pending->sampling = sampling_start(members->monitor, &options);
 }
 
 const struct surveyor *ui_members_surveyor(const struct ui_members *members)
@@ -180,9 +184,9 @@ void ui_members_stop(struct ui_members *members)
 {
     const struct survey_result result = {
         .health.state = HEALTH_UNKNOWN, .status = GRPC_UNAVAILABLE, .error = "etcdctl is exiting"};
-    const struct checkup_result outcome = {.survey = &result};
-    LIST_FOR_EACH (&members->queries, node) {
-        on_checkup(CONTAINER_OF(node, struct query, link), &outcome);
+    const struct sampling_result outcome = {.survey = &result};
+    LIST_FOR_EACH (&members->pending_requests, node) {
+        on_sampling(CONTAINER_OF(node, struct pending_request, link), &outcome);
     }
 }
 
@@ -196,7 +200,7 @@ FALLIBLE ui_members_new(struct ui *ui, struct ui_members **out, struct errbuf *w
     members->ui = ui;
     members->monitor = monitor;
     members->loads = loads_new();
-    list_init(&members->queries);
+    list_init(&members->pending_requests);
     *out = members;
     return ERR_OK;
 }
@@ -204,7 +208,7 @@ FALLIBLE ui_members_new(struct ui *ui, struct ui_members **out, struct errbuf *w
 void ui_members_free(struct ui_members **members)
 {
     if (*members != NULL) {
-        ASSERT(list_empty(&(*members)->queries));
+        ASSERT(list_empty(&(*members)->pending_requests));
         monitor_free(&(*members)->monitor);
         loads_free(&(*members)->loads);
         mem_free(*members);

@@ -378,7 +378,7 @@ void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,
     start_fetches(bundle, sample, false, MIN(seconds, PROFILE_SECONDS_MAX));
 }
 
-int bundle_finish(struct bundle *bundle, const struct checkup_result *result)
+int bundle_finish(struct bundle *bundle, const struct sampling_result *result)
 {
     struct ctl *ctl = bundle->ctl;
     struct buf compressed = {0};

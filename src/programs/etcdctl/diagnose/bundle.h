@@ -24,6 +24,6 @@ void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,
                   const struct sample *sample, uint64_t duration_ns);
 /* Waits for the responses, and writes the file. What a member does not return is listed in missing.txt.
  * Returns CTL_OK, or the code of a printed error. */
-int bundle_finish(struct bundle *bundle, const struct checkup_result *result);
+int bundle_finish(struct bundle *bundle, const struct sampling_result *result);
 
 #endif

@@ -46,7 +46,7 @@ static const char diagnose_long[] =
  * clocks needs. */
 #define SAMPLE_INTERVALS 6
 #define DISCOVERY_ROUNDS_MAX 2
-/* Each checkup waits this long for a member that hangs, unless --command-timeout is given. */
+/* Each sampling waits this long for a member that hangs, unless --command-timeout is given. */
 #define CHECKUP_TIMEOUT_NS (2 * NS_PER_SEC)
 /* Sampling continues for at most this long, to distinguish a failover from an outage. */
 #define EXTENSION_NS (10 * NS_PER_SEC)
@@ -62,13 +62,13 @@ struct diagnose {
     struct backup_check backup;
     const Etcdserverpb__MemberListResponse *local_list; /* NULL without --data-dir */
     struct monitor *monitor;
-    struct checkup *checkup; /* the most recent one */
-    const struct checkup_result *result;
+    struct sampling *sampling; /* the most recent one */
+    const struct sampling_result *result;
     bool is_done;
     struct bundle *bundle; /* NULL without --bundle */
 };
 
-static void diagnose_on_checkup(void *ctx, const struct checkup_result *result)
+static void diagnose_on_sampling(void *ctx, const struct sampling_result *result)
 {
     struct diagnose *diagnose = ctx;
     diagnose->result = result;
@@ -78,17 +78,17 @@ static void diagnose_on_checkup(void *ctx, const struct checkup_result *result)
 /* Sleeps until `start_time` (0: not at all), runs one checkup, and waits for diagnose->result. */
 static void run_checkup_at(struct diagnose *diagnose, mono_ns start_time)
 {
-    const struct checkup_options options = {.timeout_ns = diagnose->timeout_ns,
-                                            .wants_usage = true,
-                                            .done = diagnose_on_checkup,
-                                            .ctx = diagnose};
+    const struct sampling_options options = {.timeout_ns = diagnose->timeout_ns,
+                                             .wants_usage = true,
+                                             .done = diagnose_on_sampling,
+                                             .ctx = diagnose};
     for (mono_ns now = env_now_mono(diagnose->ctl->env); now < start_time;
          now = env_now_mono(diagnose->ctl->env)) {
         ctl__sleep(diagnose->ctl, start_time - now);
     }
-    checkup_free(&diagnose->checkup);
+    sampling_free(&diagnose->sampling);
     diagnose->is_done = false;
-    diagnose->checkup = checkup_start(diagnose->monitor, &options);
+    diagnose->sampling = sampling_start(diagnose->monitor, &options);
     ctl__wait(diagnose->ctl, &diagnose->is_done);
 }
 
@@ -230,7 +230,7 @@ static int diagnose_run(const struct command_call *call)
         code = code == CTL_OK ? (int)diagnosis->severity : code;
     }
     bundle_free(&diagnose.bundle);
-    checkup_free(&diagnose.checkup);
+    sampling_free(&diagnose.sampling);
     monitor_free(&diagnose.monitor);
     return code;
 }

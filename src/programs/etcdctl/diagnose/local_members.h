@@ -3,7 +3,7 @@
  * The member may be running: nothing is locked or written, and no key is read.
  *
  * Ownership: results live in ctl->arena.
- * Threads:   loop thread only; the functions block, so call them between checkups. */
+ * Threads:   loop thread only; the functions block, so call them between samplings. */
 #ifndef CTL_DIAGNOSE_LOCAL_MEMBERS_H
 #define CTL_DIAGNOSE_LOCAL_MEMBERS_H
 
