@@ -1,3 +1,5 @@
+/* Serves POST /ui/decode and /ui/diff. Each request is a job on the codec thread pool, which parses the JSON body,
+ * decodes or compares the values and builds the response; the loop then sends it. */
 #include "programs/ui/decode.h"
 
 #include "base/digest.h"
@@ -10,7 +12,8 @@ struct decode_job {
     struct job job;
     struct ui *ui;
     struct http_request *request;
-    struct buf body; /* This is a copy, because the loop moves the original if the client leaves. */
+    /* a copy, because the loop moves the request's buffer if the client disconnects */
+    struct buf body;
     bool is_diff;
     enum err err;
     struct errbuf why;
@@ -25,8 +28,9 @@ struct decode_request {
     struct compare_options options;
 };
 
-static FALLIBLE read_member(struct json_reader *reader, struct slice name, bool is_diff,
-                            struct decode_request *request, struct errbuf *why)
+/* Reads one field of the request's JSON object, and rejects unknown ones. */
+static FALLIBLE read_field(struct json_reader *reader, struct slice name, bool is_diff,
+                           struct decode_request *request, struct errbuf *why)
 {
     struct buf *bytes = slice_eq_str(name, "key")                 ? &request->key
                         : !is_diff && slice_eq_str(name, "value") ? &request->value
@@ -43,7 +47,7 @@ static FALLIBLE read_member(struct json_reader *reader, struct slice name, bool 
     } else if (slice_eq_str(name, "show_secrets")) {
         request->options.show_secrets = json_reader_bool(reader);
     } else if (is_diff && slice_eq_str(name, "decode")) {
-        /* Null means the default, as it does for the other members. */
+        /* Null means the default, as it does for the other fields. */
         bool is_null = json_reader_peek(reader) == 'n';
         request->options.is_raw = !json_reader_bool(reader) && !is_null;
     } else {
@@ -61,7 +65,7 @@ static FALLIBLE read_request(struct decode_job *job, struct decode_request *requ
     json_reader_init(&reader, buf_slice(&job->body));
     json_reader_open(&reader, '{');
     while (err == ERR_OK && json_reader_member(&reader, &name)) {
-        err = read_member(&reader, name, job->is_diff, request, &job->why);
+        err = read_field(&reader, name, job->is_diff, request, &job->why);
     }
     if (err == ERR_OK) {
         err = json_reader_finish(&reader, &job->why);

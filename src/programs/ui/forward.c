@@ -4,7 +4,10 @@
  * bound to one member and fails with it; the web UI then reopens it.
  *
  * The gateway trusts the messages that its handlers send. So each response of the cluster is first decoded here, and
- * a malformed one becomes an error that the web UI shows. */
+ * a malformed one becomes an error that the web UI shows.
+ *
+ * Here `call` is the browser's side, and `upstream` the call or stream to the cluster. If the web UI was started on
+ * a past revision (struct ui_fixed), Range calls are rewritten to read that revision. */
 #include "programs/ui/ui_priv.h"
 
 #include "client/cause.h"
@@ -27,7 +30,7 @@ static struct ui *ui_of(const struct grpc_call *call)
     return grpc_call_server_ctx(call);
 }
 
-static bool is_message(const ProtobufCMessageDescriptor *type, struct slice bytes)
+static bool is_valid_message(const ProtobufCMessageDescriptor *type, struct slice bytes)
 {
     struct arena arena;
     void *decoded = NULL;
@@ -40,7 +43,7 @@ static bool is_message(const ProtobufCMessageDescriptor *type, struct slice byte
 #define BAD_REPLY "the server's response cannot be decoded as a message of this method"
 
 /* Finishes the call with the cluster's status. Timeouts and oversized responses get advice added to the message. */
-static void finish(struct grpc_call *call, const struct client_result *result)
+static void finish_with_result(struct grpc_call *call, const struct client_result *result)
 {
     const char *text = result->message;
     struct buf cause = {0};
@@ -60,7 +63,7 @@ static void finish(struct grpc_call *call, const struct client_result *result)
 }
 
 /* Returns false, after failing the call, if too many calls are in flight. */
-static bool is_admitted(struct grpc_call *call)
+static bool admit_or_reject(struct grpc_call *call)
 {
     const struct ui *ui = ui_of(call);
     struct http_stats stats;
@@ -87,7 +90,7 @@ static int64_t fixed_revision(const struct grpc_call *call)
 }
 
 /* Makes a Range request without a revision read the fixed one. */
-static struct slice pin_request(struct grpc_call *call, struct slice message)
+static struct slice request_at_fixed_revision(struct grpc_call *call, struct slice message)
 {
     struct arena *arena = grpc_call_arena(call);
     void *decoded = NULL;
@@ -101,7 +104,7 @@ static struct slice pin_request(struct grpc_call *call, struct slice message)
 }
 
 /* Puts the fixed revision into the header of a Range response, where the server has its latest. */
-static struct slice pin_response(struct grpc_call *call, struct slice reply)
+static struct slice response_at_fixed_revision(struct grpc_call *call, struct slice reply)
 {
     struct arena *arena = grpc_call_arena(call);
     void *decoded = NULL;
@@ -121,30 +124,31 @@ static void unary_done(struct client_call *upstream, const struct client_result 
 {
     struct grpc_call *call = ((struct unary *)upstream->ctx)->call;
     if (result->status != GRPC_OK) {
-        finish(call, result);
-    } else if (is_message(method_of(call)->spec.response, reply)) {
-        grpc_call_send_copy(call, pin_response(call, reply));
+        finish_with_result(call, result);
+    } else if (is_valid_message(method_of(call)->spec.response, reply)) {
+        grpc_call_send_copy(call, response_at_fixed_revision(call, reply));
         grpc_call_finish(call, GRPC_OK, NULL);
     } else {
         grpc_call_finish(call, GRPC_INTERNAL, BAD_REPLY);
     }
 }
 
+/* Returns the browser's deadline, limited by --command-timeout unless the method is long-running. */
 static mono_ns deadline_of(const struct grpc_call *call)
 {
     const struct ui *ui = ui_of(call);
-    mono_ns own = method_of(call)->is_long_running || ui->options.timeout_ns == 0
-                      ? UINT64_MAX
-                      : loop_now(ui->options.loop) + ui->options.timeout_ns;
+    mono_ns timeout_deadline = method_of(call)->is_long_running || ui->options.timeout_ns == 0
+                                   ? UINT64_MAX
+                                   : loop_now(ui->options.loop) + ui->options.timeout_ns;
     mono_ns requested = grpc_call_deadline(call);
-    return MIN(requested, own);
+    return MIN(requested, timeout_deadline);
 }
 
 static void unary_message(struct grpc_call *call, struct slice message)
 {
     struct ui *ui = ui_of(call);
     const struct method *method = method_of(call);
-    if (!is_admitted(call)) {
+    if (!admit_or_reject(call)) {
         return;
     }
     if (!ui->options.may_write && method->access == METHOD_ACCESS_BY_MESSAGE &&
@@ -156,7 +160,7 @@ static void unary_message(struct grpc_call *call, struct slice message)
     unary->call = call;
     unary->upstream = (struct client_call){
         .path = method->spec.grpc_path,
-        .request = pin_request(call, message),
+        .request = request_at_fixed_revision(call, message),
         .deadline = deadline_of(call),
         .is_repeatable = method->is_repeatable,
         .done = unary_done,
@@ -181,18 +185,18 @@ static const struct grpc_handler password_handler = {
     .has_secret = true,
 };
 
-/* ---- streams ---------------------------------------------------------------------------------- */
+/* ---- streams: each direction pauses its sender while its receiver is not writable ------------- */
 
 /* A forwarded stream, allocated in the call's arena. */
-struct pipe {
+struct forwarded_stream {
     struct client_stream upstream;
     struct grpc_call *call;
 };
 
 static void upstream_message(struct client_stream *upstream, struct slice message)
 {
-    struct grpc_call *call = ((struct pipe *)upstream->ctx)->call;
-    if (!is_message(method_of(call)->spec.response, message)) {
+    struct grpc_call *call = ((struct forwarded_stream *)upstream->ctx)->call;
+    if (!is_valid_message(method_of(call)->spec.response, message)) {
         client_stream_cancel(upstream);
         grpc_call_finish(call, GRPC_INTERNAL, BAD_REPLY);
         return;
@@ -205,12 +209,12 @@ static void upstream_message(struct client_stream *upstream, struct slice messag
 
 static void upstream_end(struct client_stream *upstream, const struct client_result *result)
 {
-    finish(((struct pipe *)upstream->ctx)->call, result);
+    finish_with_result(((struct forwarded_stream *)upstream->ctx)->call, result);
 }
 
 static void upstream_writable(struct client_stream *upstream)
 {
-    grpc_call_pause(((struct pipe *)upstream->ctx)->call, false);
+    grpc_call_pause(((struct forwarded_stream *)upstream->ctx)->call, false);
 }
 
 static const struct client_stream_handler upstream_events = {
@@ -220,33 +224,33 @@ static const struct client_stream_handler upstream_events = {
 };
 
 /* Opens the stream to the cluster. Returns NULL if the call was rejected. */
-static struct pipe *pipe_open(struct grpc_call *call)
+static struct forwarded_stream *forwarded_stream_open(struct grpc_call *call)
 {
-    if (!is_admitted(call)) {
+    if (!admit_or_reject(call)) {
         return NULL;
     }
-    struct pipe *pipe = ARENA_NEW(grpc_call_arena(call), struct pipe);
-    pipe->call = call;
-    pipe->upstream = (struct client_stream){
+    struct forwarded_stream *stream = ARENA_NEW(grpc_call_arena(call), struct forwarded_stream);
+    stream->call = call;
+    stream->upstream = (struct client_stream){
         .path = method_of(call)->spec.grpc_path,
         .handler = &upstream_events,
         .deadline = grpc_call_deadline(call),
         .requires_leader = true,
-        .ctx = pipe,
+        .ctx = stream,
     };
-    grpc_call_set_data(call, pipe);
-    client_stream_open(ui_of(call)->client, &pipe->upstream);
-    return pipe;
+    grpc_call_set_data(call, stream);
+    client_stream_open(ui_of(call)->client, &stream->upstream);
+    return stream;
 }
 
 static void stream_start(struct grpc_call *call)
 {
-    pipe_open(call);
+    forwarded_stream_open(call);
 }
 
 static void stream_message(struct grpc_call *call, struct slice message)
 {
-    struct client_stream *upstream = &((struct pipe *)grpc_call_data(call))->upstream;
+    struct client_stream *upstream = &((struct forwarded_stream *)grpc_call_data(call))->upstream;
     client_stream_send(upstream, message);
     if (!client_stream_writable(upstream)) {
         grpc_call_pause(call, true);
@@ -255,18 +259,18 @@ static void stream_message(struct grpc_call *call, struct slice message)
 
 static void stream_half_close(struct grpc_call *call)
 {
-    client_stream_close_send(&((struct pipe *)grpc_call_data(call))->upstream);
+    client_stream_close_send(&((struct forwarded_stream *)grpc_call_data(call))->upstream);
 }
 
 static void stream_cancel(struct grpc_call *call, enum grpc_status why)
 {
-    client_stream_cancel(&((struct pipe *)grpc_call_data(call))->upstream);
+    client_stream_cancel(&((struct forwarded_stream *)grpc_call_data(call))->upstream);
     grpc_call_finish(call, why, NULL);
 }
 
 static void stream_writable(struct grpc_call *call)
 {
-    client_stream_pause(&((struct pipe *)grpc_call_data(call))->upstream, false);
+    client_stream_pause(&((struct forwarded_stream *)grpc_call_data(call))->upstream, false);
 }
 
 static const struct grpc_handler bidi_handler = {
@@ -278,17 +282,17 @@ static const struct grpc_handler bidi_handler = {
 };
 
 /* Forwards the single request of a server-streaming call. */
-static void replies_message(struct grpc_call *call, struct slice message)
+static void server_stream_message(struct grpc_call *call, struct slice message)
 {
-    struct pipe *pipe = pipe_open(call);
-    if (pipe != NULL) {
-        client_stream_send(&pipe->upstream, message);
-        client_stream_close_send(&pipe->upstream);
+    struct forwarded_stream *stream = forwarded_stream_open(call);
+    if (stream != NULL) {
+        client_stream_send(&stream->upstream, message);
+        client_stream_close_send(&stream->upstream);
     }
 }
 
-static const struct grpc_handler replies_handler = {
-    .message = replies_message,
+static const struct grpc_handler server_stream_handler = {
+    .message = server_stream_message,
     .cancel = stream_cancel,
     .writable = stream_writable,
 };
@@ -303,11 +307,12 @@ struct ui_services {
 static const struct grpc_handler *handler_of(const struct method_spec *spec)
 {
     return spec->kind == GRPC_BIDI            ? &bidi_handler
-           : spec->kind == GRPC_SERVER_STREAM ? &replies_handler
+           : spec->kind == GRPC_SERVER_STREAM ? &server_stream_handler
            : pb_has_password(spec->request)   ? &password_handler
                                               : &unary_handler;
 }
 
+/* Registers each method that has a gateway path, as a service of its own. */
 void ui__add_services(struct ui *ui)
 {
     ui->services = ARENA_NEW(&ui->arena, struct ui_services);
@@ -329,6 +334,7 @@ void ui__add_services(struct ui *ui)
     }
 }
 
+/* Serves a POST to /v3/, unless it is a write and the web UI is read-only. */
 void ui__call(struct ui *ui, struct http_request *request)
 {
     const struct method *method = ui_method_at(http_path(request));

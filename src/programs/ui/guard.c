@@ -8,12 +8,12 @@
 bool guard_is_loopback(const char *host)
 {
     uint8_t address[16] = {0};
-    static const uint8_t six[16] = {[15] = 1};
+    static const uint8_t ipv6_loopback[16] = {[15] = 1};
     switch (ip_parse(slice_str(host), address)) {
     case 4:
         return address[0] == 127;
     case 6:
-        return memcmp(address, six, sizeof(six)) == 0;
+        return memcmp(address, ipv6_loopback, sizeof(ipv6_loopback)) == 0;
     default:
         return strcmp(host, "localhost") == 0;
     }
@@ -49,7 +49,7 @@ void guard_init(struct guard *guard, const char *host, const char *port, bool is
     }
 }
 
-static bool is_secret(struct slice text, const char *secret)
+static bool matches_secret(struct slice text, const char *secret)
 {
     return secret_equal(text, slice_of(secret, 2 * GUARD_SECRET_LEN));
 }
@@ -58,13 +58,13 @@ static bool is_secret(struct slice text, const char *secret)
  * scheme's default port. */
 static bool is_own_host(const struct guard *guard, struct slice host)
 {
-    const char *usual_port = guard->is_secure ? "443" : "80";
+    const char *default_port = guard->is_secure ? "443" : "80";
     char port[sizeof(guard->port) + 1];
     int len = snprintf(port, sizeof(port), ":%s", guard->port);
     size_t port_len = (size_t)len;
     if (host.len > port_len && memcmp(host.data + host.len - port_len, port, port_len) == 0) {
         host.len -= port_len;
-    } else if (strcmp(guard->port, usual_port) != 0) {
+    } else if (strcmp(guard->port, default_port) != 0) {
         return false;
     }
     bool has_port = host.len > 0 && host.data[host.len - 1] != ']' &&
@@ -80,6 +80,8 @@ static bool is_own_origin(const struct guard *guard, struct slice origin, struct
     return slice_starts(origin, scheme) && slice_eq(slice_skip(origin, scheme.len), host);
 }
 
+/* Decides on a request by checking Host, then Sec-Fetch-Site and Origin, and then the token or the session secret.
+ * The first valid use of the token consumes it. */
 enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *request)
 {
     bool is_own_site = request->site.len == 0 || slice_eq_str(request->site, "same-origin") ||
@@ -87,15 +89,16 @@ enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *
     if (!is_own_host(guard, request->host)) {
         return GUARD_WRONG_HOST;
     }
-    /* The file with which etcdctl starts the browser counts as another site. No other site knows the token. */
-    is_own_site = is_own_site || (request->is_entry && !guard->is_token_used &&
-                                  is_secret(request->token, guard->token));
+    /* Accept a cross-site request that has the unused token: etcdctl opens the browser through a local file, which
+     * counts as another site, and no real site knows the token. */
+    is_own_site = is_own_site || (request->is_entry_page && !guard->is_token_used &&
+                                  matches_secret(request->token, guard->token));
     if (!is_own_site ||
         (request->origin.len > 0 && !is_own_origin(guard, request->origin, request->host))) {
         return GUARD_OTHER_SITE;
     }
-    if (request->is_entry && request->token.len > 0) {
-        if (!is_secret(request->token, guard->token)) {
+    if (request->is_entry_page && request->token.len > 0) {
+        if (!matches_secret(request->token, guard->token)) {
             return GUARD_WRONG_TOKEN;
         }
         if (guard->is_token_used) {
@@ -104,6 +107,7 @@ enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *
         guard->is_token_used = true;
         return GUARD_BEGIN_SESSION;
     }
-    return request->is_static || is_secret(request->session, guard->session) ? GUARD_SERVE
-                                                                             : GUARD_NO_SESSION;
+    return request->is_static || matches_secret(request->session, guard->session)
+               ? GUARD_SERVE
+               : GUARD_NO_SESSION;
 }

@@ -29,7 +29,7 @@ struct guard {
     char token[2 * GUARD_SECRET_LEN + 1];   /* in the address */
     char session[2 * GUARD_SECRET_LEN + 1]; /* in GUARD_SESSION_HEADER */
     bool is_token_used;
-    char host[288]; /* "127.0.0.1:8080"; "" when any name may lead here */
+    char host[288]; /* "127.0.0.1" or "[::1]"; "" when any name may lead here */
     char port[8];
     bool is_secure; /* TLS */
 };
@@ -41,7 +41,7 @@ struct guard_request {
     struct slice site;    /* Sec-Fetch-Site */
     struct slice session; /* GUARD_SESSION_HEADER */
     struct slice token;   /* in the address */
-    bool is_entry;        /* GET / */
+    bool is_entry_page;   /* GET / */
     bool is_static;       /* GET or HEAD of a file that is compiled into the binary */
 };
 

@@ -33,12 +33,12 @@ TEST(guard, a_token_begins_one_session)
 {
     struct guard guard = guard_at("127.0.0.1", "8080", false);
     struct guard_request request = {
-        .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.token), .is_entry = true};
+        .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.token), .is_entry_page = true};
     assert_int_equal(strlen(guard.token), 64);
     assert_string_not_equal(guard.token, guard.session);
     assert_int_equal(guard_judge(&guard, &request), GUARD_BEGIN_SESSION);
     assert_int_equal(guard_judge(&guard, &request), GUARD_SERVE);
-    request.is_entry = false;
+    request.is_entry_page = false;
     assert_int_equal(guard_judge(&guard, &request), GUARD_NO_SESSION);
 }
 
@@ -46,7 +46,7 @@ TEST(guard, a_wrong_token_does_not_use_up_the_right_one)
 {
     struct guard guard = guard_at("127.0.0.1", "8080", false);
     struct guard_request request = {
-        .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.session), .is_entry = true};
+        .host = SLICE("127.0.0.1:8080"), .token = slice_str(guard.session), .is_entry_page = true};
     assert_int_equal(guard_judge(&guard, &request), GUARD_WRONG_TOKEN);
     request.token = SLICE("7");
     assert_int_equal(guard_judge(&guard, &request), GUARD_WRONG_TOKEN);
@@ -161,7 +161,7 @@ TEST(guard, another_site_enters_only_with_the_unused_token)
     struct guard_request request = {.host = SLICE("127.0.0.1:8080"),
                                     .site = SLICE("cross-site"),
                                     .token = SLICE("guessed"),
-                                    .is_entry = true};
+                                    .is_entry_page = true};
     assert_int_equal(guard_judge(&guard, &request), GUARD_OTHER_SITE);
     request.token = slice_str(guard.token);
     assert_int_equal(guard_judge(&guard, &request), GUARD_BEGIN_SESSION);

@@ -1,10 +1,13 @@
+/* Computes the recent load per client from the members' cumulative usage counters. Two samples of the counters are
+ * kept, which alternate as the newest. A response shows the difference between the current counters and the older
+ * sample. */
 #include "programs/ui/loads.h"
 
 #include "codec/json/pbjson.h"
 #include "codec/proto/pb.h"
 #include "programs/survey/usage.h"
 
-/* A difference covers at least this time, however often the tabs poll. */
+/* A new sample is recorded at most this often, so that a difference covers at least this time. */
 #define SPAN_MIN_NS (2 * NS_PER_SEC)
 
 struct counters {
@@ -21,7 +24,7 @@ struct load_sample {
 
 struct loads {
     struct load_sample samples[2];
-    size_t newest;
+    size_t newest; /* the index in `samples` */
 };
 
 static const Etcdcpb__ReportResponse *report_of(const struct health_member *member)
@@ -63,6 +66,7 @@ void loads_record(struct loads *loads, const struct health *health, mono_ns now)
         const Etcdcpb__ReportResponse *report = report_of(&health->members[i]);
         struct counters *counters = &sample->members[sample->count];
         counters->member_id = health->members[i].member->id;
+        /* Encoding and decoding makes a deep copy in the sample's arena. */
         if (report != NULL && report->usage != NULL &&
             pb_decode(&sample->arena, &etcdcpb__usage__descriptor,
                       pb_encode_arena(report->usage, &sample->arena), &counters->usage,

@@ -15,16 +15,17 @@ const struct method *ui_method_at(struct slice path)
     return NULL;
 }
 
-static bool txn_reads(const Etcdserverpb__TxnRequest *txn);
+static bool is_read_only_txn(const Etcdserverpb__TxnRequest *txn);
 
-/* The decoder's limit for nested messages bounds the recursion. */
-static bool operations_read(Etcdserverpb__RequestOp *const *operations, size_t count)
+/* Returns true if all operations are reads, also in nested transactions. The decoder's nesting limit bounds the
+ * recursion. */
+static bool are_read_only(Etcdserverpb__RequestOp *const *operations, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         const Etcdserverpb__RequestOp *operation = operations[i];
         bool is_read = operation->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE ||
                        (operation->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN &&
-                        txn_reads(operation->request_txn));
+                        is_read_only_txn(operation->request_txn));
         if (!is_read) {
             return false;
         }
@@ -32,10 +33,10 @@ static bool operations_read(Etcdserverpb__RequestOp *const *operations, size_t c
     return true;
 }
 
-static bool txn_reads(const Etcdserverpb__TxnRequest *txn)
+static bool is_read_only_txn(const Etcdserverpb__TxnRequest *txn)
 {
-    return operations_read(txn->success, txn->n_success) &&
-           operations_read(txn->failure, txn->n_failure);
+    return are_read_only(txn->success, txn->n_success) &&
+           are_read_only(txn->failure, txn->n_failure);
 }
 
 bool ui_message_reads(const struct method *method, struct slice message)
@@ -47,7 +48,7 @@ bool ui_message_reads(const struct method *method, struct slice message)
     arena_init(&arena);
     if (pb_decode(&arena, method->spec.request, message, &decoded, NULL) == ERR_OK) {
         is_read = method->id == METHOD_TXN
-                      ? txn_reads(decoded)
+                      ? is_read_only_txn(decoded)
                       : ((const Etcdserverpb__AlarmRequest *)decoded)->action ==
                             ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET;
     }

@@ -12,6 +12,7 @@ struct scrape {
     struct fetch fetch;
 };
 
+/* Cancels the scrape, and ends the request with nginx's status for a client that has disconnected. */
 static void on_browser_gone(struct http_request *request, bool, void *ctx)
 {
     struct scrape *scrape = ctx;
@@ -23,7 +24,8 @@ static void on_metrics(struct fetch *fetch)
 {
     const struct scrape *scrape = fetch->ctx;
     const struct http_field type = {SLICE("Content-Type"), SLICE("text/plain; charset=utf-8")};
-    struct buf body = fetch->body; /* The response frees the arena. */
+    /* Take the buffer first: responding frees the arena that holds `fetch`. */
+    struct buf body = fetch->body;
     if (fetch->why.text[0] == 0) {
         ui__reply(scrape->ui, scrape->request, 200, &type, 1, buf_slice(&body));
     } else {

@@ -1,5 +1,13 @@
-/* A step reads one page of keys and searches it on a thread pool. It ends early when it has enough
- * matches or has done enough work; the next step then reads the rest of the page again. */
+/* Serves POST /ui/search. A search consists of steps, one per HTTP request, and a cursor in each response tells the
+ * next step where to continue. A step:
+ *
+ * 1. parses the request and its cursor (read_request);
+ * 2. reads one page of keys from the cluster (read_page);
+ * 3. searches the page in a job on a thread pool (step_run);
+ * 4. responds (step_finish).
+ *
+ * The job stops early when it has enough matches or has done enough work; the next step then reads the rest of the
+ * page again. */
 #include "programs/ui/search.h"
 
 #include "base/digest.h"
@@ -12,7 +20,7 @@
 
 /* Each step holds a page of up to UI_REPLY_MAX bytes. Further requests are rejected. */
 #define STEPS_MAX 8
-/* A step begins no further key after this much work (programs/search/matcher.h) or this many bytes of keys. */
+/* A step begins no further key after this much work (programs/search/matcher.h), or this many bytes of output. */
 #define STEP_WORK_MAX (SEARCH_KEY_WORK_MAX / 4)
 #define STEP_OUTPUT_MAX ((size_t)1024 * 1024)
 /* The request has a pattern, a prefix and a key, so this only excludes keys of several megabytes. */
@@ -35,16 +43,16 @@ struct step {
     struct ui_search *owner;
     struct http_request *request;
     struct client_call call;
-    bool is_reading;
-    bool is_canceled;
+    bool is_reading;  /* `call`, the Range request, is in flight. */
+    bool is_canceled; /* The browser has disconnected, or the server is stopping. */
     struct job job;
     /* The following fields belong to the job while it runs. */
     struct search search;
     struct range_pager pager;
-    uint64_t scanned; /* keys that earlier steps have searched */
-    struct buf page;
-    struct buf matches;
-    struct buf skipped;
+    uint64_t scanned;   /* keys that earlier steps have searched */
+    struct buf page;    /* the encoded RangeResponse */
+    struct buf matches; /* the elements of the response's JSON array of that name */
+    struct buf skipped; /* likewise */
     size_t match_count;
     size_t masked_count;
     size_t encrypted_count;
@@ -61,7 +69,7 @@ static void append_base64(struct slice bytes, struct buf *out)
 
 /* ---- the job --------------------------------------------------------------------------------- */
 
-/* Returns the start of the character that contains the byte at `offset`. */
+/* Returns the start of the UTF-8 character that contains the byte at `offset`. */
 static size_t character_start(struct slice text, size_t offset)
 {
     while (offset > 0 && offset < text.len && (text.data[offset] & 0xc0) == 0x80) {
@@ -70,6 +78,8 @@ static size_t character_start(struct slice text, size_t offset)
     return MIN(offset, text.len);
 }
 
+/* Appends the JSON fields "before", "match" and "after": the line cut into three parts around the match, with "…"
+ * where it was shortened. "line" is their concatenation. */
 static void append_excerpt(const struct search_hit *hit, struct buf *out)
 {
     static const char *const names[] = {"before", "match", "after"};
@@ -82,20 +92,21 @@ static void append_excerpt(const struct search_hit *hit, struct buf *out)
         character_start(line, end),
         character_start(line, end < span.end ? end : end + AFTER_MAX),
     };
-    struct buf whole = {0};
+    struct buf excerpt = {0};
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        size_t start = whole.len;
-        buf_append_str(&whole, i == 0 && cuts[0] > 0 ? "…" : "");
-        buf_append(&whole, slice_skip(line, cuts[i]).data, cuts[i + 1] - cuts[i]);
-        buf_append_str(&whole, i == 2 && cuts[3] < line.len ? "…" : "");
+        size_t start = excerpt.len;
+        buf_append_str(&excerpt, i == 0 && cuts[0] > 0 ? "…" : "");
+        buf_append(&excerpt, slice_skip(line, cuts[i]).data, cuts[i + 1] - cuts[i]);
+        buf_append_str(&excerpt, i == 2 && cuts[3] < line.len ? "…" : "");
         buf_printf(out, ",\"%s\":", names[i]);
-        json_append_string(out, slice_skip(buf_slice(&whole), start));
+        json_append_string(out, slice_skip(buf_slice(&excerpt), start));
     }
     buf_append_str(out, ",\"line\":");
-    json_append_string(out, buf_slice(&whole));
-    buf_fini(&whole);
+    json_append_string(out, buf_slice(&excerpt));
+    buf_fini(&excerpt);
 }
 
+/* Searches one key's name and value, and appends the first match. A hit with line number 0 is in the name. */
 static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
 {
     struct search_hit hit = {0};
@@ -106,7 +117,7 @@ static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
         hit = (struct search_hit){0};
         err = search_next(&step->search, &hit, NULL);
     }
-    /* Without these counts, "no match" would be taken for an absence. */
+    /* Count the values that could not be searched, so that the user does not take "no match" for proof. */
     step->encrypted_count += step->search.is_encrypted;
     step->masked_count += step->search.is_masked && !step->search.is_encrypted;
     if (err == ERR_TOO_LARGE) {
@@ -207,7 +218,8 @@ static void step_done(struct job *job)
     step_finish(step, step->response.len > 0 ? GRPC_OK : GRPC_INTERNAL, step->why.text);
 }
 
-static const char *explain(struct step *step, const struct client_result *result)
+/* Returns the message for a failed read, with advice for a compaction or a missing permission. */
+static const char *explain_read_error(struct step *step, const struct client_result *result)
 {
     struct arena *arena = http_arena(step->request);
     if (strcmp(result->message, RANGE_PAGER_COMPACTED) == 0) {
@@ -238,7 +250,7 @@ static void on_search_page(struct client_call *call, const struct client_result 
         uint32_t status = strcmp(result->message, RANGE_PAGER_COMPACTED) == 0 ? GRPC_OUT_OF_RANGE
                                                                               : result->status;
         step_finish(step, status < GRPC_STATUS_COUNT ? (enum grpc_status)status : GRPC_UNKNOWN,
-                    explain(step, result));
+                    explain_read_error(step, result));
     } else {
         buf_append_slice(&step->page, reply);
         step->job = (struct job){.run = step_run, .done = step_done};
@@ -261,7 +273,7 @@ static void read_page(struct step *step)
     client_call_start(ui->client, &step->call);
 }
 
-/* A job is not interrupted: STEP_WORK_MAX and the limit of one key bound it. */
+/* Aborts the step's read. A running job is left to finish: STEP_WORK_MAX and the limit per key bound it. */
 static void step_cancel(struct step *step)
 {
     if (step->is_reading && !step->is_canceled) {
@@ -279,22 +291,23 @@ static void on_search_gone(struct http_request *, bool gone, void *ctx)
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-static FALLIBLE check_members(const struct json *json, struct errbuf *why)
+/* Checks the types of the request's fields. Only the first, "pattern", is required. */
+static FALLIBLE check_field_types(const struct json *json, struct errbuf *why)
 {
     static const struct {
         const char *name;
         enum json_kind kind;
-    } members[] = {
+    } fields[] = {
         {"pattern", JSON_STRING}, {"prefix", JSON_STRING},     {"cursor", JSON_STRING},
         {"regex", JSON_BOOL},     {"ignore_case", JSON_BOOL},  {"keys", JSON_BOOL},
         {"values", JSON_BOOL},    {"show_secrets", JSON_BOOL}, {"base64", JSON_BOOL},
     };
-    for (size_t i = 0; i < ARRAY_LEN(members); i++) {
-        const struct json *member = json_get(json, members[i].name);
-        bool is_absent = member == NULL || member->kind == JSON_NULL;
-        if (is_absent ? i == 0 : member->kind != members[i].kind) {
-            return errf(why, ERR_INVALID, "\"%s\" must be a %s", members[i].name,
-                        members[i].kind == JSON_BOOL ? "boolean" : "string");
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        const struct json *field = json_get(json, fields[i].name);
+        bool is_absent = field == NULL || field->kind == JSON_NULL;
+        if (is_absent ? i == 0 : field->kind != fields[i].kind) {
+            return errf(why, ERR_INVALID, "\"%s\" must be a %s", fields[i].name,
+                        fields[i].kind == JSON_BOOL ? "boolean" : "string");
         }
     }
     return ERR_OK;
@@ -322,6 +335,7 @@ static FALLIBLE read_revision(const struct json *json, int64_t *out, struct errb
     return ERR_OK;
 }
 
+/* Positions the pager at the cursor, or else at the start of the prefix. */
 static FALLIBLE read_position(struct step *step, const struct json *json, struct errbuf *why)
 {
     struct arena *arena = http_arena(step->request);
@@ -360,7 +374,7 @@ static FALLIBLE read_request(struct step *step, struct errbuf *why)
         return errf(why, ERR_INVALID, "the request is larger than %zu bytes", BODY_MAX);
     }
     TRY(json_parse(http_arena(step->request), http_body(step->request), &json, why));
-    TRY(check_members(json, why));
+    TRY(check_field_types(json, why));
     TRY(read_position(step, json, why));
     struct slice pattern = json_get(json, "pattern")->string;
     if (json_bool_or(json_get(json, "base64"), false)) {
@@ -381,7 +395,7 @@ static FALLIBLE read_request(struct step *step, struct errbuf *why)
             why, ERR_INVALID,
             "nothing to search: the request fields \"keys\" and \"values\" must not both be false");
     }
-    /* The pattern is compiled on the loop, and this keeps that to a few milliseconds. */
+    /* The pattern is compiled on the loop, so limit its length to keep that to a few milliseconds. */
     if (options.matcher.patterns->len > MATCHER_PATTERN_LEN_MAX) {
         return errf(why, ERR_INVALID,
                     "invalid pattern: the search expression is longer than %d bytes",

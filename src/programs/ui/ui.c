@@ -1,3 +1,7 @@
+/* The HTTP server of `etcdctl ui`: response headers, static files, routing, startup and shutdown.
+ *
+ * on_request() passes each request through authorize() (guard.h), and then through route(). The "entry page" is GET
+ * /, at which the browser exchanges the printed address's token for a session secret. */
 #include "programs/ui/ui_priv.h"
 
 #include "base/text/url.h"
@@ -13,10 +17,10 @@
 #define HEAD_TIMEOUT_NS (10 * NS_PER_SEC)
 #define IDLE_TIMEOUT_NS (120 * NS_PER_SEC)
 /* The time that requests in flight get to complete at shutdown. */
-#define GRACE_NS (100 * NS_PER_MS)
+#define SHUTDOWN_GRACE_NS (100 * NS_PER_MS)
 
 #define TOO_LARGE "the request is too large: --max-request-bytes allows larger ones"
-#define BODY_REFUSAL "{\"error\":\"" TOO_LARGE "\",\"code\":8,\"message\":\"" TOO_LARGE "\"}"
+#define TOO_LARGE_BODY "{\"error\":\"" TOO_LARGE "\",\"code\":8,\"message\":\"" TOO_LARGE "\"}"
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
@@ -32,10 +36,11 @@ static const struct http_field security_headers[] = {
     {SLICE("Cross-Origin-Opener-Policy"), SLICE("same-origin")},
     {SLICE("Cross-Origin-Resource-Policy"), SLICE("same-origin")},
 };
-#define OWN_FIELDS_MAX 4
+/* The maximum number of headers that a caller adds to a response. */
+#define CALLER_FIELDS_MAX 4
 
 struct response_fields {
-    struct http_field list[ARRAY_LEN(security_headers) + 1 + OWN_FIELDS_MAX];
+    struct http_field list[ARRAY_LEN(security_headers) + 1 + CALLER_FIELDS_MAX];
     size_t count;
 };
 
@@ -44,7 +49,7 @@ static struct response_fields response_fields_of(const struct http_field *fields
 {
     struct response_fields all = {.count = 0};
     bool has_tag = false;
-    ASSERT(count <= OWN_FIELDS_MAX);
+    ASSERT(count <= CALLER_FIELDS_MAX);
     for (size_t i = 0; i < ARRAY_LEN(security_headers); i++) {
         all.list[all.count++] = security_headers[i];
     }
@@ -72,8 +77,8 @@ void ui__reply_begin(void *, struct http_request *request, unsigned status,
     http_reply_begin(request, status, all.list, all.count, on_event, ctx);
 }
 
-static void reply_as(struct ui *ui, struct http_request *request, unsigned status, const char *type,
-                     struct slice body)
+static void reply_with_type(struct ui *ui, struct http_request *request, unsigned status,
+                            const char *type, struct slice body)
 {
     const struct http_field field = {SLICE("Content-Type"), slice_str(type)};
     ui__reply(ui, request, status, &field, 1, body);
@@ -81,7 +86,7 @@ static void reply_as(struct ui *ui, struct http_request *request, unsigned statu
 
 void ui__reply_json(struct ui *ui, struct http_request *request, struct slice json)
 {
-    reply_as(ui, request, 200, "application/json", json);
+    reply_with_type(ui, request, 200, "application/json", json);
 }
 
 /* ---- static files ---------------------------------------------------------------------------- */
@@ -108,14 +113,15 @@ static const struct ui_file *file_at(struct slice path)
 
 static void serve_file(struct ui *ui, struct http_request *request, const struct ui_file *file)
 {
-    struct slice known;
+    struct slice cached_tag;
     const struct http_field fields[] = {
         {SLICE("Content-Type"), slice_str(file->type)},
         {SLICE("ETag"), slice_str(file->tag)},
     };
-    bool is_known = http_header(request, "If-None-Match", &known) && slice_eq_str(known, file->tag);
-    ui__reply(ui, request, is_known ? 304 : 200, fields, ARRAY_LEN(fields),
-              is_known ? SLICE_EMPTY : slice_of(file->data, file->len));
+    bool is_cached =
+        http_header(request, "If-None-Match", &cached_tag) && slice_eq_str(cached_tag, file->tag);
+    ui__reply(ui, request, is_cached ? 304 : 200, fields, ARRAY_LEN(fields),
+              is_cached ? SLICE_EMPTY : slice_of(file->data, file->len));
 }
 
 /* ---- /ui/info ----------------------------------------------------------------------------------- */
@@ -150,7 +156,7 @@ static void serve_info(struct ui *ui, struct http_request *request)
 
 /* ---- access control -------------------------------------------------------------------------- */
 
-static struct slice field_of(const struct http_request *request, const char *name)
+static struct slice header_or_empty(const struct http_request *request, const char *name)
 {
     struct slice value = SLICE_EMPTY;
     return http_header(request, name, &value) ? value : SLICE_EMPTY;
@@ -168,14 +174,15 @@ static bool is_watch_socket(const struct http_request *request)
     return slice_eq_str(http_path(request), "/ui/watch") && gateway_is_upgrade(request);
 }
 
-/* Returns the session secret that the request presents, or an empty slice. */
+/* Returns the session secret that the request presents, or an empty slice. A WebSocket cannot have custom headers,
+ * so it passes the secret as a subprotocol. */
 static struct slice session_of(const struct http_request *request)
 {
     const struct slice scheme = SLICE("Bearer, ");
-    struct slice protocols = field_of(request, "Sec-WebSocket-Protocol");
+    struct slice protocols = header_or_empty(request, "Sec-WebSocket-Protocol");
     return is_watch_socket(request) && slice_starts(protocols, scheme)
                ? slice_skip(protocols, scheme.len)
-               : field_of(request, GUARD_SESSION_HEADER);
+               : header_or_empty(request, GUARD_SESSION_HEADER);
 }
 
 /* Responds with index.html and the session secret: in a <meta> element for the web UI, and in a
@@ -183,14 +190,14 @@ static struct slice session_of(const struct http_request *request)
  * The response has no ETag, so it is not cached. */
 static void begin_session(struct ui *ui, struct http_request *request)
 {
-    static const char slot[] = "<meta name=\"session\" content=\"";
+    static const char meta_prefix[] = "<meta name=\"session\" content=\"";
     struct arena *arena = http_arena(request);
     const struct ui_file *file = file_at(SLICE("/"));
     ASSERT(file != NULL);
     const char *html = arena_strndup(arena, file->data, file->len);
-    const char *rest = strstr(html, slot);
+    const char *rest = strstr(html, meta_prefix);
     ASSERT(rest != NULL);
-    rest += strlen(slot);
+    rest += strlen(meta_prefix);
     const char *body =
         arena_printf(arena, "%.*s%s%s", (int)(rest - html), html, ui->guard.session, rest);
     const struct http_field fields[] = {
@@ -201,29 +208,29 @@ static void begin_session(struct ui *ui, struct http_request *request)
 }
 
 /* Rejects a request: in plain text for the entry page, which a person reads, and as a gateway error otherwise. */
-static void reject_request(struct ui *ui, struct http_request *request, bool is_entry,
+static void reject_request(struct ui *ui, struct http_request *request, bool is_entry_page,
                            enum grpc_status status, const char *text)
 {
-    if (is_entry) {
-        reply_as(ui, request, 403, "text/plain; charset=utf-8",
-                 slice_str(arena_printf(http_arena(request), "%s\n", text)));
+    if (is_entry_page) {
+        reply_with_type(ui, request, 403, "text/plain; charset=utf-8",
+                        slice_str(arena_printf(http_arena(request), "%s\n", text)));
     } else {
         gateway_refuse(&ui->gateway, request, status, text);
     }
 }
 
 /* Applies the guard. Returns false if it has already responded, with a rejection or a new session. */
-static bool authorize(struct ui *ui, struct http_request *request, bool is_entry)
+static bool authorize(struct ui *ui, struct http_request *request, bool is_entry_page)
 {
     struct guard_request guarded = {
-        .host = field_of(request, "Host"),
-        .origin = field_of(request, "Origin"),
-        .site = field_of(request, "Sec-Fetch-Site"),
+        .host = header_or_empty(request, "Host"),
+        .origin = header_or_empty(request, "Origin"),
+        .site = header_or_empty(request, "Sec-Fetch-Site"),
         .session = session_of(request),
-        .is_entry = is_entry,
+        .is_entry_page = is_entry_page,
         .is_static = is_get_or_head(request) && file_at(http_path(request)) != NULL,
     };
-    if (is_entry) {
+    if (is_entry_page) {
         http_query_get(http_query(request), "token", 0, http_arena(request), &guarded.token);
     }
     switch (guard_judge(&ui->guard, &guarded)) {
@@ -233,22 +240,22 @@ static bool authorize(struct ui *ui, struct http_request *request, bool is_entry
         begin_session(ui, request);
         return false;
     case GUARD_WRONG_HOST:
-        reject_request(ui, request, is_entry, GRPC_PERMISSION_DENIED,
+        reject_request(ui, request, is_entry_page, GRPC_PERMISSION_DENIED,
                        "unrecognized Host header: use the address that etcdctl has printed");
         return false;
     case GUARD_OTHER_SITE:
         reject_request(
-            ui, request, is_entry, GRPC_PERMISSION_DENIED,
+            ui, request, is_entry_page, GRPC_PERMISSION_DENIED,
             "cross-site requests are rejected: type the address, or let etcdctl open it");
         return false;
     case GUARD_WRONG_TOKEN:
-        reject_request(ui, request, is_entry, GRPC_UNAUTHENTICATED,
+        reject_request(ui, request, is_entry_page, GRPC_UNAUTHENTICATED,
                        "the token in this address is invalid: open the address that the running "
                        "`etcdctl ui` has printed");
         return false;
     case GUARD_NO_SESSION:
         reject_request(
-            ui, request, is_entry, GRPC_UNAUTHENTICATED,
+            ui, request, is_entry_page, GRPC_UNAUTHENTICATED,
             "this browser has no session here: open the address that `etcdctl ui` has "
             "printed. If that fails, another browser or program has used the address first: "
             "start `etcdctl ui` again");
@@ -297,16 +304,17 @@ static void on_request(struct http_request *request, void *ctx)
 {
     struct ui *ui = ctx;
     struct http_stats stats;
-    bool is_entry =
+    bool is_entry_page =
         slice_eq_str(http_path(request), "/") && slice_eq_str(http_method(request), "GET");
     http_server_stats(ui->server, &stats);
     if (stats.connections > UI_CONNECTIONS_MAX) {
-        reject_request(ui, request, is_entry, GRPC_RESOURCE_EXHAUSTED, "too many connections");
-    } else if (authorize(ui, request, is_entry)) {
+        reject_request(ui, request, is_entry_page, GRPC_RESOURCE_EXHAUSTED, "too many connections");
+    } else if (authorize(ui, request, is_entry_page)) {
         route(ui, request);
     }
 }
 
+/* Returns true if the request is for a method whose message contains a password. */
 static bool has_secret(struct http_request *request, void *)
 {
     const struct method *method = ui_method_at(http_path(request));
@@ -315,6 +323,7 @@ static bool has_secret(struct http_request *request, void *)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
+/* Sets up TLS if a certificate is given, and otherwise requires a loopback address. */
 static FALLIBLE open_tls(struct ui *ui, struct errbuf *why)
 {
     const struct ui_options *options = &ui->options;
@@ -335,6 +344,7 @@ static FALLIBLE open_tls(struct ui *ui, struct errbuf *why)
     return ERR_OK;
 }
 
+/* Binds the port, generates the guard's secrets, and builds the address to print. */
 static FALLIBLE listen_for_browser(struct ui *ui, struct errbuf *why)
 {
     const struct ui_options *options = &ui->options;
@@ -359,7 +369,7 @@ static FALLIBLE listen_for_browser(struct ui *ui, struct errbuf *why)
     return ERR_OK;
 }
 
-/* The client logs in at startup. A rejected call would trigger a login automatically, but a watch would only fail. */
+/* Receives the result of the login at startup. A unary call would log in on demand, but a watch would only fail. */
 static void on_login(struct client *, const struct client_result *, void *)
 {
     /* An error needs no handling: the web UI's calls retry the login, and show the cause. */
@@ -371,12 +381,12 @@ static uint32_t request_max(const struct client_options *cluster)
     return max < UINT32_MAX ? (uint32_t)max : UINT32_MAX;
 }
 
-static FALLIBLE start(struct ui *ui, struct errbuf *why)
+static FALLIBLE start_server(struct ui *ui, struct errbuf *why)
 {
     const struct http_options options = {
         .grpc_message_max = request_max(&ui->options.cluster),
         .http_body_max = ui->gateway.body_max,
-        .body_refusal = BODY_REFUSAL,
+        .body_refusal = TOO_LARGE_BODY,
         .head_timeout_ns = HEAD_TIMEOUT_NS,
         .idle_timeout_ns = IDLE_TIMEOUT_NS,
         .grpc_off = true, /* calls come through the gateway, behind the guard */
@@ -415,7 +425,7 @@ FALLIBLE ui_new(const struct ui_options *options, struct ui **out, struct errbuf
         .reply_begin = ui__reply_begin,
         .ctx = ui,
     };
-    enum err err = start(ui, why);
+    enum err err = start_server(ui, why);
     if (err != ERR_OK) {
         ui_free(&ui);
         return err;
@@ -446,7 +456,7 @@ void ui_free(struct ui **ui)
         ui_search_stop(old->search);
         ui_undo_stop(old->undo);
         ui_members_stop(old->members);
-        http_server_stop(old->server, loop_now(loop) + GRACE_NS, on_stopped, &is_stopped);
+        http_server_stop(old->server, loop_now(loop) + SHUTDOWN_GRACE_NS, on_stopped, &is_stopped);
         while (!is_stopped) {
             loop_turn(loop, true);
         }

@@ -1,3 +1,11 @@
+/* Serves the web UI's undelete and revert (undo.h), in two requests: a preview makes a plan, and an apply writes it.
+ * Each plan occupies one of PLANS_MAX slots:
+ *
+ *     state       request   id    next
+ *     free        NULL      NULL  a preview request takes the slot
+ *     planning    set       NULL  previewed, or free after an error or if there is nothing to apply
+ *     previewed   NULL      set   applying; or a new preview evicts the oldest plan if no slot is free
+ *     applying    set       NULL  free, after the response; is_applying is set */
 #include "programs/ui/undo.h"
 
 #include "base/digest.h"
@@ -37,10 +45,10 @@ struct slot {
     const char *id;               /* NULL until the preview is complete, and once it is applied */
     struct http_request *request; /* waits for a response, or NULL */
     bool is_applying;
-    struct undo_request wanted;
-    int64_t time_ms; /* 0: the request has no time */
-    struct time_poll *points;
-    const char *time_doubt; /* why the time may have selected a wrong revision, or NULL */
+    struct undo_request undo_request; /* the parsed request */
+    int64_t time_ms;                  /* 0: the request has no time */
+    struct time_poll *time_poll;      /* resolves time_ms to a revision */
+    const char *time_warning;         /* why the time may have selected a wrong revision, or NULL */
     struct undo *undo;
 };
 
@@ -51,10 +59,11 @@ struct ui_undo {
     bool is_stopped;
 };
 
-static void release(struct slot *slot)
+/* Frees the slot's plan, and makes the slot available. */
+static void release_slot(struct slot *slot)
 {
     ASSERT(slot->request == NULL);
-    time_poll_free(&slot->points);
+    time_poll_free(&slot->time_poll);
     undo_free(&slot->undo);
     arena_fini(&slot->arena);
     *slot = (struct slot){.owner = slot->owner};
@@ -62,14 +71,14 @@ static void release(struct slot *slot)
 }
 
 /* Fails the slot's request, if it has one, and frees the slot. */
-static void reject(struct slot *slot, enum grpc_status status, const char *text)
+static void fail_slot(struct slot *slot, enum grpc_status status, const char *text)
 {
     struct http_request *request = slot->request;
     slot->request = NULL;
     if (request != NULL) {
         gateway_refuse(&slot->owner->ui->gateway, request, status, text);
     }
-    release(slot);
+    release_slot(slot);
 }
 
 /* Completes a JSON object with the remarks, and sends it. */
@@ -118,6 +127,7 @@ static bool list_change(void *ctx, const struct undo_change *change)
     return ++listing->count < LISTED_MAX && out->len < LISTED_BYTES_MAX;
 }
 
+/* Responds to a preview with the plan, and keeps the plan under a random ID if it can be applied. */
 static void ui_undo_on_plan(void *ctx)
 {
     struct slot *slot = ctx;
@@ -127,7 +137,7 @@ static void ui_undo_on_plan(void *ctx)
     struct buf *out = &listing.json;
     struct errbuf why;
     if (undo_error(slot->undo) != NULL) {
-        reject(slot, GRPC_FAILED_PRECONDITION, undo_error(slot->undo));
+        fail_slot(slot, GRPC_FAILED_PRECONDITION, undo_error(slot->undo));
         return;
     }
     buf_append_byte(out, '{');
@@ -144,13 +154,13 @@ static void ui_undo_on_plan(void *ctx)
                summary->unchanged, summary->skipped);
     if (undo_visit(slot->undo, list_change, &listing, &why) != ERR_OK) {
         buf_fini(out);
-        reject(slot, GRPC_INTERNAL, why.text);
+        fail_slot(slot, GRPC_INTERNAL, why.text);
         return;
     }
     buf_printf(out, "],\"more\":%" PRIu64, total - listing.count);
     respond(slot, out);
     if (slot->id == NULL) {
-        release(slot);
+        release_slot(slot);
     }
 }
 
@@ -170,63 +180,66 @@ static void start_plan(struct slot *slot)
                                          .target = store,
                                          .spool = {.env = store.env, .memory_max = PLAN_BYTES_MAX}};
     struct errbuf why;
-    if (undo_request_check(&slot->wanted, &why) != ERR_OK) {
-        reject(slot, GRPC_INVALID_ARGUMENT, why.text);
+    if (undo_request_check(&slot->undo_request, &why) != ERR_OK) {
+        fail_slot(slot, GRPC_INVALID_ARGUMENT, why.text);
         return;
     }
-    slot->undo = undo_new(&options, &slot->wanted);
-    if (slot->time_doubt != NULL) {
-        undo_omit(slot->undo, slot->time_doubt);
+    slot->undo = undo_new(&options, &slot->undo_request);
+    if (slot->time_warning != NULL) {
+        undo_omit(slot->undo, slot->time_warning);
     }
     undo_plan(slot->undo, ui_undo_on_plan, slot);
 }
 
-static void ui_undo_on_points(void *ctx)
+/* Resolves the requested time to a revision from the members' timestamps, and starts planning. */
+static void ui_undo_on_timestamps(void *ctx)
 {
     struct slot *slot = ctx;
-    const struct time_poll_result *polled = time_poll_result(slot->points);
+    const struct time_poll_result *polled = time_poll_result(slot->time_poll);
     if (polled->error != NULL) {
-        reject(slot, GRPC_FAILED_PRECONDITION,
-               polled->is_unsupported
-                   ? "this server does not record revision times (only etcd.c does): enter a "
-                     "revision, or " USE_BACKUP
-                   : polled->error);
+        fail_slot(slot, GRPC_FAILED_PRECONDITION,
+                  polled->is_unsupported
+                      ? "this server does not record revision times (only etcd.c does): enter a "
+                        "revision, or " USE_BACKUP
+                      : polled->error);
         return;
     }
     struct time_point found = time_point_find(polled->replies, polled->count, slot->time_ms);
     switch (found.result) {
     case TIME_POINT_FOUND:
-        slot->wanted.revision = found.before.revision;
+        slot->undo_request.revision = found.before.revision;
         if (!found.is_verified) {
-            slot->time_doubt =
+            slot->time_warning =
                 arena_printf(&slot->arena, TIME_POINT_UNVERIFIED, found.before.revision);
         } else if (polled->clock_warning != NULL) {
-            slot->time_doubt = arena_printf(&slot->arena, "%s", polled->clock_warning);
+            slot->time_warning = arena_printf(&slot->arena, "%s", polled->clock_warning);
         }
         start_plan(slot);
         return;
     case TIME_POINT_CONFLICT:
-        reject(slot, GRPC_FAILED_PRECONDITION,
-               "the members contradict each other about that time, so their clocks differed: enter "
-               "a revision");
+        fail_slot(
+            slot, GRPC_FAILED_PRECONDITION,
+            "the members contradict each other about that time, so their clocks differed: enter "
+            "a revision");
         return;
     case TIME_POINT_FUTURE:
-        reject(slot, GRPC_FAILED_PRECONDITION,
-               "that time is in the future by the server's clock: enter a revision");
+        fail_slot(slot, GRPC_FAILED_PRECONDITION,
+                  "that time is in the future by the server's clock: enter a revision");
         return;
     case TIME_POINT_TOO_OLD:
-        reject(slot, GRPC_OUT_OF_RANGE, "that time is before the retained history: " USE_BACKUP);
+        fail_slot(slot, GRPC_OUT_OF_RANGE, "that time is before the retained history: " USE_BACKUP);
         return;
     case TIME_POINT_DISCARDED:
-        reject(slot, GRPC_OUT_OF_RANGE,
-               "a restore has discarded the history of that time: " USE_BACKUP);
+        fail_slot(slot, GRPC_OUT_OF_RANGE,
+                  "a restore has discarded the history of that time: " USE_BACKUP);
         return;
     case TIME_POINT_GAP:
-        reject(slot, GRPC_FAILED_PRECONDITION,
-               arena_printf(&slot->arena,
-                            "the server was down or lagging at that time, or its clock has jumped, "
-                            "between revisions %" PRId64 " and %" PRId64 ": enter a revision",
-                            found.before.revision, found.after.revision));
+        fail_slot(
+            slot, GRPC_FAILED_PRECONDITION,
+            arena_printf(&slot->arena,
+                         "the server was down or lagging at that time, or its clock has jumped, "
+                         "between revisions %" PRId64 " and %" PRId64 ": enter a revision",
+                         found.before.revision, found.after.revision));
         return;
     }
 }
@@ -235,12 +248,12 @@ static void ui_undo_on_points(void *ctx)
 static FALLIBLE read_number(const struct json *body, const char *name, int64_t *out,
                             struct errbuf *why)
 {
-    const struct json *member = json_get(body, name);
-    if (member == NULL || member->kind == JSON_NULL) {
+    const struct json *field = json_get(body, name);
+    if (field == NULL || field->kind == JSON_NULL) {
         return ERR_OK;
     }
-    int64_t number = member->kind == JSON_INT ? member->integer : 0;
-    if ((member->kind == JSON_STRING && slice_to_i64(member->string, &number) != ERR_OK) ||
+    int64_t number = field->kind == JSON_INT ? field->integer : 0;
+    if ((field->kind == JSON_STRING && slice_to_i64(field->string, &number) != ERR_OK) ||
         number <= 0) {
         return errf(why, ERR_INVALID, "\"%s\" must be a positive integer", name);
     }
@@ -248,54 +261,55 @@ static FALLIBLE read_number(const struct json *body, const char *name, int64_t *
     return ERR_OK;
 }
 
-/* A misspelled member must not widen an operation, so each one is checked. */
-static FALLIBLE check_members(const struct json *body, struct errbuf *why)
+/* Rejects unknown fields and wrong types, because a misspelled field could otherwise widen the operation. */
+static FALLIBLE check_fields(const struct json *body, struct errbuf *why)
 {
     static const char *const strings[] = {"operation", "key", "namespace", "etcd_prefix"};
-    for (const struct json *member = body->children.first; member != NULL; member = member->next) {
+    for (const struct json *field = body->children.first; field != NULL; field = field->next) {
         bool is_valid =
-            slice_eq_str(member->key, "revision") || slice_eq_str(member->key, "time_ms") ||
-            ((slice_eq_str(member->key, "prefix") || slice_eq_str(member->key, "include_leased") ||
-              slice_eq_str(member->key, "accept_partial")) &&
-             member->kind == JSON_BOOL);
+            slice_eq_str(field->key, "revision") || slice_eq_str(field->key, "time_ms") ||
+            ((slice_eq_str(field->key, "prefix") || slice_eq_str(field->key, "include_leased") ||
+              slice_eq_str(field->key, "accept_partial")) &&
+             field->kind == JSON_BOOL);
         for (size_t i = 0; i < ARRAY_LEN(strings); i++) {
-            is_valid |= slice_eq_str(member->key, strings[i]) && member->kind == JSON_STRING;
+            is_valid |= slice_eq_str(field->key, strings[i]) && field->kind == JSON_STRING;
         }
         if (!is_valid) {
             return errf(why, ERR_INVALID,
                         "the JSON field \"%.*s\" is unknown or has the wrong type",
-                        member->key.len < 64 ? (int)member->key.len : 64,
-                        member->key.len == 0 ? "" : (const char *)member->key.data);
+                        field->key.len < 64 ? (int)field->key.len : 64,
+                        field->key.len == 0 ? "" : (const char *)field->key.data);
         }
     }
     return ERR_OK;
 }
 
-static FALLIBLE read_subject(struct slot *slot, const struct json *body, struct errbuf *why)
+/* Reads what to restore, a key, a prefix or a namespace, and the boolean options. */
+static FALLIBLE read_scope(struct slot *slot, const struct json *body, struct errbuf *why)
 {
-    struct undo_request *wanted = &slot->wanted;
+    struct undo_request *undo_request = &slot->undo_request;
     const struct json *key = json_get(body, "key");
     const struct json *name = json_get(body, "namespace");
     struct buf bytes = {0};
-    wanted->is_prefix = json_bool_or(json_get(body, "prefix"), false);
-    wanted->includes_leased = json_bool_or(json_get(body, "include_leased"), false);
-    wanted->accepts_partial = json_bool_or(json_get(body, "accept_partial"), false);
+    undo_request->is_prefix = json_bool_or(json_get(body, "prefix"), false);
+    undo_request->includes_leased = json_bool_or(json_get(body, "include_leased"), false);
+    undo_request->accepts_partial = json_bool_or(json_get(body, "accept_partial"), false);
     if ((key == NULL) == (name == NULL) ||
-        (name != NULL && (wanted->operation != UNDO_UNDELETE || wanted->is_prefix))) {
+        (name != NULL && (undo_request->operation != UNDO_UNDELETE || undo_request->is_prefix))) {
         return errf(why, ERR_INVALID,
                     "the request needs the field \"key\", or \"namespace\" to undelete a "
                     "Kubernetes namespace");
     }
     enum err err = ERR_OK;
     if (name != NULL) {
-        wanted->operation = UNDO_NAMESPACE;
-        wanted->etcd_prefix = undo_etcd_prefix(
+        undo_request->operation = UNDO_NAMESPACE;
+        undo_request->etcd_prefix = undo_etcd_prefix(
             &slot->arena, json_string_or(json_get(body, "etcd_prefix"), SLICE(UNDO_ETCD_PREFIX)));
         buf_append_slice(&bytes, name->string);
     } else if (base64_decode(key->string, &bytes) != ERR_OK) {
         err = errf(why, ERR_INVALID, "invalid base64 in \"key\"");
     }
-    wanted->key = slice_of(arena_dup(&slot->arena, bytes.data, bytes.len), bytes.len);
+    undo_request->key = slice_of(arena_dup(&slot->arena, bytes.data, bytes.len), bytes.len);
     buf_fini(&bytes);
     return err;
 }
@@ -303,15 +317,15 @@ static FALLIBLE read_subject(struct slot *slot, const struct json *body, struct 
 static FALLIBLE read_preview(struct slot *slot, const struct json *body, struct errbuf *why)
 {
     struct slice operation = json_string_or(json_get(body, "operation"), SLICE_EMPTY);
-    TRY(check_members(body, why));
+    TRY(check_fields(body, why));
     if (!slice_eq_str(operation, "undelete") && !slice_eq_str(operation, "revert")) {
         return errf(why, ERR_INVALID, "\"operation\" must be \"undelete\" or \"revert\"");
     }
-    slot->wanted.operation = slice_eq_str(operation, "revert") ? UNDO_REVERT : UNDO_UNDELETE;
-    TRY(read_subject(slot, body, why));
-    TRY(read_number(body, "revision", &slot->wanted.revision, why));
+    slot->undo_request.operation = slice_eq_str(operation, "revert") ? UNDO_REVERT : UNDO_UNDELETE;
+    TRY(read_scope(slot, body, why));
+    TRY(read_number(body, "revision", &slot->undo_request.revision, why));
     TRY(read_number(body, "time_ms", &slot->time_ms, why));
-    if (slot->time_ms != 0 && slot->wanted.revision != 0) {
+    if (slot->time_ms != 0 && slot->undo_request.revision != 0) {
         return errf(why, ERR_INVALID, "\"revision\" and \"time_ms\" are mutually exclusive");
     }
     if (slot->time_ms > env_now_wall(slot->owner->ui->options.env) / (int64_t)NS_PER_MS) {
@@ -320,15 +334,15 @@ static FALLIBLE read_preview(struct slot *slot, const struct json *body, struct 
     return ERR_OK;
 }
 
-static void ui_undo_on_gone(struct http_request *request, bool gone, void *ctx)
+static void ui_undo_on_disconnect(struct http_request *request, bool gone, void *ctx)
 {
     struct slot *slot = ctx;
     if (gone && slot->request == request) {
-        reject(slot, GRPC_CANCELED, "the preview was canceled");
+        fail_slot(slot, GRPC_CANCELED, "the preview was canceled");
     }
 }
 
-/* Returns a free slot, or else that of the oldest plan, or NULL if all are busy. */
+/* Returns a free slot, or else evicts the oldest previewed plan. Returns NULL if all slots have a request. */
 static struct slot *take_slot(struct ui_undo *undo)
 {
     struct slot *oldest = NULL;
@@ -339,7 +353,7 @@ static struct slot *take_slot(struct ui_undo *undo)
         }
     }
     if (oldest != NULL) {
-        release(oldest);
+        release_slot(oldest);
         oldest->serial = ++undo->serial;
     }
     return oldest;
@@ -358,17 +372,18 @@ static void serve_preview(struct ui_undo *undo, struct http_request *request,
     }
     slot->request = request;
     if (read_preview(slot, body, &why) != ERR_OK) {
-        reject(slot, GRPC_INVALID_ARGUMENT, why.text);
+        fail_slot(slot, GRPC_INVALID_ARGUMENT, why.text);
         return;
     }
-    http_on_gone(request, ui_undo_on_gone, slot);
+    http_on_gone(request, ui_undo_on_disconnect, slot);
     if (slot->time_ms == 0) {
         start_plan(slot);
         return;
     }
-    const Etcdcpb__PointsRequest points = time_point_request(slot->time_ms);
+    const Etcdcpb__PointsRequest time_poll = time_point_request(slot->time_ms);
     const struct undo_store store = store_of(ui);
-    slot->points = time_poll_start(ui->options.env, &store, &points, NULL, ui_undo_on_points, slot);
+    slot->time_poll =
+        time_poll_start(ui->options.env, &store, &time_poll, NULL, ui_undo_on_timestamps, slot);
 }
 
 /* ---- apply ------------------------------------------------------------------------------------ */
@@ -389,7 +404,7 @@ static void ui_undo_on_applied(void *ctx)
         json_append_string(&out, slice_str(error));
     }
     respond(slot, &out);
-    release(slot);
+    release_slot(slot);
 }
 
 static void serve_apply(struct ui_undo *undo, struct http_request *request, const struct json *body)
@@ -441,14 +456,14 @@ void ui_undo_stop(struct ui_undo *undo)
         while (slot->is_applying) {
             loop_turn(undo->ui->options.loop, true);
         }
-        reject(slot, GRPC_UNAVAILABLE, "the web UI is shutting down");
+        fail_slot(slot, GRPC_UNAVAILABLE, "the web UI is shutting down");
     }
 }
 
 void ui_undo_free(struct ui_undo **undo)
 {
     for (size_t i = 0; *undo != NULL && i < PLANS_MAX; i++) {
-        release(&(*undo)->slots[i]);
+        release_slot(&(*undo)->slots[i]);
         arena_fini(&(*undo)->slots[i].arena);
     }
     mem_free(*undo);
