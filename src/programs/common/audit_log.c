@@ -1,3 +1,6 @@
+/* For each wanted revision, the reader keeps the author of the line that is closest in time to the change, and the
+ * distance of the closest line by anyone else. The author is reported only if the two distances differ by more than
+ * the precision of the change's time. */
 #include "programs/common/audit_log.h"
 
 #include "codec/gzip.h"
@@ -14,16 +17,17 @@
 /* Tolerance between the time of a change and that of its line. They come from the clocks of different hosts, and the
  * line is written only with the response. */
 #define SKEW_MS 60000
-#define FAR_MS (INT64_MAX / 2)
+/* The distance that stands for no line, or for a line that is too far from the change. */
+#define NO_MATCH_MS (INT64_MAX / 2)
 
 struct audit_change {
     int64_t revision;
-    bool is_put; /* the type of one change in the revision */
-    int64_t ms;  /* 0: unknown; all lines then have the distance 0 */
-    int64_t precision_ms;
-    char *who;           /* author of the closest line, or NULL */
-    int64_t distance_ms; /* time between the change and the closest line */
-    int64_t rival_ms;    /* the distance of the closest line with another author */
+    bool is_put;             /* the type of one change in the revision */
+    int64_t ms;              /* 0: unknown; all lines then have the distance 0 */
+    int64_t precision_ms;    /* how late `ms` may be */
+    char *who;               /* author of the closest line, or NULL */
+    int64_t distance_ms;     /* time between the change and the closest line */
+    int64_t other_author_ms; /* the distance of the closest line with another author */
 };
 
 void audit_log_want(struct audit_log *log, int64_t revision, bool is_put, int64_t ms,
@@ -37,8 +41,8 @@ void audit_log_want(struct audit_log *log, int64_t revision, bool is_put, int64_
                               .is_put = is_put,
                               .ms = ms,
                               .precision_ms = precision_ms,
-                              .distance_ms = FAR_MS,
-                              .rival_ms = FAR_MS};
+                              .distance_ms = NO_MATCH_MS,
+                              .other_author_ms = NO_MATCH_MS};
 }
 
 void audit_log_fini(struct audit_log *log)
@@ -59,7 +63,7 @@ static int by_revision(const void *a, const void *b)
 
 /* Sorts the changes and removes duplicates. Changes that survived the last compaction arrive in key order, so their
  * revisions may be unordered and repeated. */
-static void sort(struct audit_log *log)
+static void sort_and_deduplicate(struct audit_log *log)
 {
     size_t kept = 0;
     if (log->count > 0) {
@@ -73,7 +77,7 @@ static void sort(struct audit_log *log)
     log->count = kept;
 }
 
-static struct audit_change *find(const struct audit_log *log, int64_t revision)
+static struct audit_change *find_change(const struct audit_log *log, int64_t revision)
 {
     const struct audit_change wanted = {.revision = revision};
     return log->count == 0
@@ -83,9 +87,10 @@ static struct audit_change *find(const struct audit_log *log, int64_t revision)
 
 const char *audit_log_who(const struct audit_log *log, int64_t revision)
 {
-    const struct audit_change *change = find(log, revision);
-    bool is_clear = change != NULL && change->rival_ms - change->distance_ms > change->precision_ms;
-    return is_clear ? change->who : NULL;
+    const struct audit_change *change = find_change(log, revision);
+    bool is_unambiguous =
+        change != NULL && change->other_author_ms - change->distance_ms > change->precision_ms;
+    return is_unambiguous ? change->who : NULL;
 }
 
 /* ---- lines ----------------------------------------------------------------------------------- */
@@ -99,7 +104,7 @@ struct reading {
     struct buf time, method, user, client; /* fields of the current line */
 };
 
-static void keep(struct buf *out, struct slice text)
+static void copy_field(struct buf *out, struct slice text)
 {
     buf_reset(out);
     buf_append_slice(out, text);
@@ -112,20 +117,21 @@ static struct slice host_of(struct slice client)
     return colon == NULL ? client : slice_of(client.data, (size_t)(colon - client.data));
 }
 
-static int64_t distance_of(const struct reading *reading, const struct audit_change *change)
+/* Returns the time between the current line and the change, or NO_MATCH_MS if it exceeds the tolerance. */
+static int64_t line_distance_ms(const struct reading *reading, const struct audit_change *change)
 {
     int64_t ms = 0;
     if (change->ms == 0) {
         return 0;
     }
     if (time_text_parse(buf_slice(&reading->time), change->ms + SKEW_MS, &ms, NULL) != ERR_OK) {
-        return FAR_MS;
+        return NO_MATCH_MS;
     }
     int64_t distance = ms > change->ms ? ms - change->ms : change->ms - ms;
-    return distance <= change->precision_ms + SKEW_MS ? distance : FAR_MS;
+    return distance <= change->precision_ms + SKEW_MS ? distance : NO_MATCH_MS;
 }
 
-static bool can_make(struct slice method, const struct audit_change *change)
+static bool method_can_cause(struct slice method, const struct audit_change *change)
 {
     return change->is_put
                ? !slice_starts(method, SLICE("Lease")) && !slice_eq_str(method, "DeleteRange")
@@ -133,24 +139,24 @@ static bool can_make(struct slice method, const struct audit_change *change)
 }
 
 /* Records the current line's author for `revision`, if the line is the closest so far. A line of another cluster
- * (`is_foreign`) counts only for a change without a time, which may precede a restore and so have another cluster
+ * (`is_other_cluster`) counts only for a change without a time, which may precede a restore and so have another cluster
  * ID. */
-static void record_author(struct reading *reading, int64_t revision, bool is_foreign)
+static void record_author(struct reading *reading, int64_t revision, bool is_other_cluster)
 {
     bool is_expiry = slice_eq_str(buf_slice(&reading->method), "LeaseExpired");
     struct audit_log *log = reading->log;
-    struct audit_change *change = find(log, revision);
+    struct audit_change *change = find_change(log, revision);
     struct slice who =
         reading->user.len > 0 ? buf_slice(&reading->user) : host_of(buf_slice(&reading->client));
-    if (change == NULL || (who.len == 0 && !is_expiry) || (is_foreign && change->ms != 0) ||
-        !can_make(buf_slice(&reading->method), change)) {
+    if (change == NULL || (who.len == 0 && !is_expiry) || (is_other_cluster && change->ms != 0) ||
+        !method_can_cause(buf_slice(&reading->method), change)) {
         return;
     }
-    int64_t distance = distance_of(reading, change);
-    bool is_rival = change->who != NULL && !slice_eq_str(who, change->who);
-    if (is_rival) {
+    int64_t distance = line_distance_ms(reading, change);
+    bool is_other_author = change->who != NULL && !slice_eq_str(who, change->who);
+    if (is_other_author) {
         int64_t farther = MAX(distance, change->distance_ms);
-        change->rival_ms = MIN(farther, change->rival_ms);
+        change->other_author_ms = MIN(farther, change->other_author_ms);
     }
     if (distance >= change->distance_ms) {
         return;
@@ -162,13 +168,13 @@ static void record_author(struct reading *reading, int64_t revision, bool is_for
     log->columns = MAX(columns, log->columns);
 }
 
-static void take_line(struct reading *reading, struct slice line)
+static void parse_line(struct reading *reading, struct slice line)
 {
     static const char needle[] = "\"revision\":"; /* a cheap filter before parsing */
     struct json_reader reader;
     struct slice name;
     int64_t revision = 0;
-    bool is_foreign = false;
+    bool is_other_cluster = false;
     if (line.len == 0 || memmem(line.data, line.len, needle, sizeof(needle) - 1) == NULL) {
         return;
     }
@@ -180,16 +186,16 @@ static void take_line(struct reading *reading, struct slice line)
     json_reader_open(&reader, '{');
     while (json_reader_member(&reader, &name)) {
         if (slice_eq_str(name, "ts")) {
-            keep(&reading->time, json_reader_string(&reader));
+            copy_field(&reading->time, json_reader_string(&reader));
         } else if (slice_eq_str(name, "msg")) {
-            keep(&reading->method, json_reader_string(&reader));
+            copy_field(&reading->method, json_reader_string(&reader));
         } else if (slice_eq_str(name, "user")) {
-            keep(&reading->user, json_reader_string(&reader));
+            copy_field(&reading->user, json_reader_string(&reader));
         } else if (slice_eq_str(name, "client")) {
-            keep(&reading->client, json_reader_string(&reader));
+            copy_field(&reading->client, json_reader_string(&reader));
         } else if (slice_eq_str(name, "cluster_id")) {
-            is_foreign = !slice_eq_str(json_reader_string(&reader), reading->cluster_id) &&
-                         reading->log->cluster_id != 0;
+            is_other_cluster = !slice_eq_str(json_reader_string(&reader), reading->cluster_id) &&
+                               reading->log->cluster_id != 0;
         } else if (slice_eq_str(name, "revision")) {
             revision = json_reader_i64(&reader);
         } else {
@@ -197,20 +203,20 @@ static void take_line(struct reading *reading, struct slice line)
         }
     }
     if (json_reader_finish(&reader, NULL) == ERR_OK) {
-        record_author(reading, revision, is_foreign);
+        record_author(reading, revision, is_other_cluster);
     }
     json_reader_fini(&reader);
 }
 
 /* Parses and consumes the complete lines in reading->text. */
-static void take_lines(struct reading *reading)
+static void parse_lines(struct reading *reading)
 {
     struct slice rest = buf_slice(&reading->text);
     const uint8_t *end;
     while (rest.len > 0 && (end = memchr(rest.data, '\n', rest.len)) != NULL) {
         size_t len = (size_t)(end - rest.data);
         if (!reading->is_too_long) {
-            take_line(reading, slice_of(rest.data, len));
+            parse_line(reading, slice_of(rest.data, len));
         }
         reading->is_too_long = false;
         rest = slice_skip(rest, len + 1);
@@ -236,7 +242,7 @@ static FALLIBLE unzip(struct reading *reading, struct gzip_reader *gzip, struct 
         TRY(gzip_reader_add(gzip, &piece, &reading->text, &is_end));
         added = reading->text.len - before;
         *is_whole_out = is_end || (*is_whole_out && !has_input);
-        take_lines(reading);
+        parse_lines(reading);
     } while (piece.len > 0 || added > 0);
     return ERR_OK;
 }
@@ -256,7 +262,7 @@ static FALLIBLE read_file(struct reading *reading, struct file *file, struct err
         }
         if (gzip == NULL) {
             buf_append_slice(&reading->text, bytes);
-            take_lines(reading);
+            parse_lines(reading);
         } else if (unzip(reading, gzip, bytes, &is_whole) != ERR_OK) {
             is_whole = false;
             break;
@@ -266,7 +272,7 @@ static FALLIBLE read_file(struct reading *reading, struct file *file, struct err
     if (err == ERR_OK && !is_whole) {
         err = errf(why, ERR_CORRUPT, "%s: the file is corrupt or truncated", file->path);
     }
-    take_line(reading, buf_slice(&reading->text)); /* a last line without a newline */
+    parse_line(reading, buf_slice(&reading->text)); /* a last line without a newline */
     gzip_reader_free(&gzip);
     mem_free(piece);
     return err;
@@ -277,7 +283,7 @@ int audit_log_read(struct ctl *ctl, struct audit_log *log, const char *const *pa
     struct errbuf why = {{0}};
     enum err err = ERR_OK;
     const char *cluster_id = arena_printf(&ctl->arena, "%llx", (unsigned long long)log->cluster_id);
-    sort(log);
+    sort_and_deduplicate(log);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         struct reading reading = {.log = log, .cluster_id = cluster_id};
         struct file *file = NULL;

@@ -1,3 +1,11 @@
+/* ctl__connect() calls backup_read_begin(), which works in a temporary directory:
+ *
+ * 1. make_database() extracts the wanted keys into `db`: one state, or with `with_history` the whole timeline.
+ * 2. restore() makes the data directory `data` from that database.
+ * 3. A member inside this process serves it at `socket`, and the client is pointed there.
+ *
+ * A backup's "timeline" is one history of the cluster, and a "span" is a part of it without a gap (backup/folder.h).
+ * `struct timeline` is something else: the table of the times of revisions. */
 #include "programs/common/backup_read.h"
 
 #include "backup/extract.h"
@@ -15,12 +23,13 @@ struct backup_reading {
     struct backup_read wanted;
     struct client_options options; /* the cluster's, restored at the end */
     const char *scratch;           /* the temporary directory, or NULL */
-    bool is_served;
+    bool is_member_running;
     uint64_t cluster_id;
-    struct timeline times;
-    struct buf gaps; /* of struct gap, in the history that is served */
+    struct timeline times; /* the times of the extracted revisions, for the temporary member */
+    struct buf gaps;       /* of struct gap, in the history that is served */
 };
 
+/* Revisions that the backup lacks, both inclusive. */
 struct gap {
     int64_t first;
     int64_t last;
@@ -47,13 +56,14 @@ struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is
 
 /* ---- the database ---------------------------------------------------------------------------- */
 
-static void add_point(void *ctx, const struct changefile_point *point)
+static void add_revision_time(void *ctx, const struct changefile_point *point)
 {
     struct backup_reading *reading = ctx;
     timeline_add(&reading->times,
                  (struct timeline_point){.ms = point->ms, .revision = point->revision});
 }
 
+/* Extracts the wanted keys from a snapshot and its change files. It adds to `database` if that exists. */
 static FALLIBLE extract_chain(struct ctl *ctl, struct backup_folder *folder,
                               const struct backup_chain *chain, int64_t revision,
                               const char *database, struct errbuf *why)
@@ -64,15 +74,15 @@ static FALLIBLE extract_chain(struct ctl *ctl, struct backup_folder *folder,
         .revision = revision,
         .database = database,
         .range = &reading_of(ctl)->wanted.range,
-        .point = add_point,
+        .point = add_revision_time,
         .ctx = reading_of(ctl),
         .now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS,
     };
     return backup_extract(&replay, disk_exists(folder->disk, database), why);
 }
 
-static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *point, const char *database,
-                              struct errbuf *why)
+static FALLIBLE extract_one_state(struct ctl *ctl, struct restore_point *point,
+                                  const char *database, struct errbuf *why)
 {
     struct backup_reading *reading = reading_of(ctl);
     TRY(extract_chain(ctl, &point->folder, &point->chain, point->revision, database, why));
@@ -81,10 +91,10 @@ static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *point, cons
                                        point->chain.snapshot, why));
     }
     if (point->ms != 0) {
-        /* The command looks up the same time again, and must find this revision. */
+        /* Keep only the requested time: the command looks it up again, and must find this revision. */
         timeline_fini(&reading->times);
-        add_point(reading,
-                  &(struct changefile_point){.revision = point->revision, .ms = point->ms});
+        add_revision_time(reading,
+                          &(struct changefile_point){.revision = point->revision, .ms = point->ms});
     }
     return ERR_OK;
 }
@@ -123,8 +133,9 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
     return ERR_OK;
 }
 
-/* A timeline belongs to one cluster. Snapshots do not record its ID, and an off-site copy has no
- * status file. A corrupt file is skipped here; the extraction reports it if it is needed. */
+/* Returns the timeline's cluster ID from its newest readable change file, else from the status file, else 0.
+ * Snapshots do not record the ID, and an off-site copy has no status file. A corrupt file is skipped here; the
+ * extraction reports it if it is needed. */
 static uint64_t cluster_id_of(struct restore_point *point)
 {
     struct backup_folder *folder = &point->folder;
@@ -145,6 +156,8 @@ static uint64_t cluster_id_of(struct restore_point *point)
     return id == 0 && point->status.timeline == folder->timeline ? point->status.cluster_id : id;
 }
 
+/* Step 1. It works around corrupt files where others give the same state. *is_outdated_out is true if it failed
+ * because a running backup service removed a file, so that the caller should try again. */
 static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_outdated_out,
                               struct errbuf *why)
 {
@@ -169,7 +182,7 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_ou
         timeline_fini(&reading_of(ctl)->times);
         buf_reset(&reading_of(ctl)->gaps);
         err = wanted->with_history ? extract_history(ctl, &point.folder, database, why)
-                                   : extract_state(ctl, &point, database, why);
+                                   : extract_one_state(ctl, &point, database, why);
     } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &point, why));
     reading_of(ctl)->cluster_id = err == ERR_OK ? cluster_id_of(&point) : 0;
     if (err == ERR_OK && wanted->origin != NULL) {
@@ -211,12 +224,12 @@ static FALLIBLE restore(struct ctl *ctl, const char *database, const char *data_
     return err;
 }
 
-static FALLIBLE serve(struct ctl *ctl, const char *socket, struct errbuf *why)
+static FALLIBLE build_and_serve(struct ctl *ctl, const char *socket, struct errbuf *why)
 {
     const struct terminal *terminal = ctl->terminal;
-    const char *folder = reading_of(ctl)->scratch;
-    const char *database = arena_printf(&ctl->arena, "%s/db", folder);
-    const char *data_dir = arena_printf(&ctl->arena, "%s/data", folder);
+    const char *dir = reading_of(ctl)->scratch;
+    const char *database = arena_printf(&ctl->arena, "%s/db", dir);
+    const char *data_dir = arena_printf(&ctl->arena, "%s/data", dir);
     enum err err = ERR_OK;
     bool is_outdated = true;
     for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
@@ -257,10 +270,10 @@ static int backup_read_begin(struct ctl *ctl)
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
     const char *socket = arena_printf(&ctl->arena, "%s/socket", reading->scratch);
-    if (serve(ctl, socket, &why) != ERR_OK) {
+    if (build_and_serve(ctl, socket, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
-    reading->is_served = true;
+    reading->is_member_running = true;
     connect_to(ctl, socket);
     return CTL_OK;
 }
@@ -279,9 +292,9 @@ void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
 void backup_read_report_gaps(struct ctl *ctl, int64_t first, int64_t last, outcome_fn report)
 {
     const struct buf *gaps = ctl->source == NULL ? NULL : &reading_of(ctl)->gaps;
-    for (size_t at = 0; gaps != NULL && at < gaps->len; at += sizeof(struct gap)) {
+    for (size_t offset = 0; gaps != NULL && offset < gaps->len; offset += sizeof(struct gap)) {
         struct gap gap;
-        memcpy(&gap, gaps->data + at, sizeof(gap));
+        memcpy(&gap, gaps->data + offset, sizeof(gap));
         if (gap.last >= first && (last == 0 || gap.first <= last)) {
             report(ctl,
                    "the backup lacks revisions %" PRId64 " to %" PRId64
@@ -298,7 +311,7 @@ void backup_read_end(struct ctl *ctl)
     }
     struct backup_reading *reading = reading_of(ctl);
     ctl->source = NULL;
-    if (reading->is_served) {
+    if (reading->is_member_running) {
         ctl->terminal->end_serving(ctl->terminal->ctx);
         ctl->options = reading->options;
     }

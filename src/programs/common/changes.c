@@ -5,9 +5,10 @@
 #include "programs/common/read_source.h"
 #include "programs/undo/change_feed.h"
 
+/* The state of changes_read() while it runs the loop for the asynchronous change feed. */
 struct changes_wait {
     const struct changes *changes;
-    bool is_over;
+    bool is_done;
     const char *error;
 };
 
@@ -20,13 +21,13 @@ static bool changes_on_change(void *ctx, const Mvccpb__Event *event)
 static void changes_on_end(void *ctx, const char *error)
 {
     struct changes_wait *wait = ctx;
-    wait->is_over = true;
+    wait->is_done = true;
     wait->error = error;
 }
 
 struct undo_store changes_store(struct ctl *ctl, struct client *client)
 {
-    /* A --command-timeout of 0 expires immediately, whereas a store's would never expire. */
+    /* Pass a --command-timeout of 0 as 1 ns, so that it expires immediately. In an undo_store, 0 means no timeout. */
     return (struct undo_store){.env = ctl->env,
                                .loop = ctl->loop,
                                .client = client,
@@ -49,7 +50,7 @@ int changes_read(struct ctl *ctl, struct changes *changes)
         .on_end = changes_on_end,
         .ctx = &wait,
     });
-    while (!wait.is_over) {
+    while (!wait.is_done) {
         loop_turn(ctl->loop, true);
         if (ctl->out.len > 0 && wait.error == NULL) {
             ctl__flush(ctl);
@@ -61,6 +62,7 @@ int changes_read(struct ctl *ctl, struct changes *changes)
     }
     changes->compacted = change_feed_compacted(feed);
     changes->newest = change_feed_newest(feed);
+    /* ctl->source is set if a backup is read instead of a cluster. */
     changes->cluster_id =
         ctl->source != NULL ? backup_read_cluster_id(ctl) : change_feed_cluster_id(feed);
     change_feed_free(&feed);

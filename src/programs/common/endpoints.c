@@ -62,12 +62,14 @@ int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char 
 }
 
 /* Returns true if a login failed because of the member, not because of the user name or the password. */
-static bool is_unserved(uint32_t status)
+static bool is_member_failure(uint32_t status)
 {
     return status == GRPC_UNAVAILABLE || status == GRPC_DEADLINE_EXCEEDED ||
            status == GRPC_RESOURCE_EXHAUSTED;
 }
 
+/* Sends `rpc` to this endpoint only. If the endpoint fails, that is in rpc->error, and the result is still CTL_OK,
+ * so that the command continues with the next one. */
 int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
 {
     struct client *client = NULL;
@@ -86,7 +88,7 @@ int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
     if (status == GRPC_OK) {
         rpc->deadline = ctl__deadline(ctl);
         ctl__call(ctl, client, rpc);
-    } else if (is_unserved(status) || strstr(error, "not supported for learner") != NULL) {
+    } else if (is_member_failure(status) || strstr(error, "not supported for learner") != NULL) {
         rpc->error = error; /* the caller continues with the other endpoints */
         rpc->is_login_error = true;
     } else {
@@ -96,6 +98,7 @@ int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
     return code;
 }
 
+/* Returns the command's exit code after a ctl__ask(), given the code so far. */
 int ctl__ask_exit_code(int code, const struct ctl_rpc *rpc)
 {
     /* Compatibility: upstream exits at the first failed login, so that status wins. */

@@ -20,10 +20,11 @@ struct guarded {
 void guarded_init(struct guarded *guarded, struct ctl *ctl);
 void guarded_fini(struct guarded *guarded);
 
-/* Each adds a write. `seen` is the key's mod_revision when it was read, or 0 if the key did not exist. An existing key
- * keeps its lease; a new key has none. */
-void guarded_put(struct guarded *guarded, struct slice key, struct slice value, int64_t seen);
-void guarded_delete(struct guarded *guarded, struct slice key, int64_t seen);
+/* Each adds a write. `read_revision` is the key's mod_revision when it was read, or 0 if the key did not exist. An
+ * existing key keeps its lease; a new key has none. */
+void guarded_put(struct guarded *guarded, struct slice key, struct slice value,
+                 int64_t read_revision);
+void guarded_delete(struct guarded *guarded, struct slice key, int64_t read_revision);
 /* Sends the transaction, and returns the result of ctl__call(). *rpc stays valid until guarded_reset() drops the
  * writes. */
 bool guarded_send(struct guarded *guarded, struct ctl_rpc *rpc);

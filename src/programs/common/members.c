@@ -1,3 +1,10 @@
+/* Builds the table's rows from two consecutive surveys. The terms come from other modules:
+ *
+ *   survey   requests the status of all members once (programs/survey/survey.h)
+ *   probe    the part of a survey that concerns one endpoint, with the responses
+ *   Report   etcd.c's extended Status RPC, which adds cumulative usage counters
+ *   checkup  a survey plus the members' /metrics and a diagnosis; it replaces the plain survey with `wants_usage`
+ *   monitor  owns the connections, and starts checkups (programs/diagnosis/monitor.h) */
 #include "programs/common/members.h"
 
 #include "programs/common/output/hints.h"
@@ -7,7 +14,7 @@
 
 #define REASON_COLUMNS 200
 
-static const char *name_of(struct arena *arena, const struct health_member *row)
+static const char *display_name(struct arena *arena, const struct health_member *row)
 {
     const Etcdserverpb__Member *member = row->member;
     return member->name[0] != 0     ? member->name
@@ -16,7 +23,7 @@ static const char *name_of(struct arena *arena, const struct health_member *row)
                                     : arena_printf(arena, "%llx", (unsigned long long)member->id);
 }
 
-static const struct member *find_responder(const struct members *members, uint64_t id)
+static const struct member_row *find_row_with_status(const struct members *members, uint64_t id)
 {
     for (size_t i = 0; i < members->count; i++) {
         if (members->list[i].id == id && members->list[i].health->status != NULL) {
@@ -26,30 +33,33 @@ static const struct member *find_responder(const struct members *members, uint64
     return NULL;
 }
 
-/* Returns the requests that completed between two samples of a latency histogram, or NULL. */
-static const struct request_latencies *times_between(struct arena *arena,
-                                                     const Etcdcpb__Usage *usage,
-                                                     const uint64_t *before, size_t before_count,
-                                                     const uint64_t *after, size_t count)
+/* Returns the number and the percentiles of the requests that completed between two samples of a latency histogram,
+ * or NULL if the buckets do not match. */
+static const struct request_latencies *
+latencies_between(struct arena *arena, const Etcdcpb__Usage *usage, const uint64_t *before,
+                  size_t before_count, const uint64_t *after, size_t count)
 {
     if (count != before_count || count != usage->n_latency_bounds + 1 || count < 2) {
         return NULL;
     }
-    struct request_latencies *times = ARENA_NEW(arena, struct request_latencies);
+    struct request_latencies *latencies = ARENA_NEW(arena, struct request_latencies);
     uint64_t below = 0;
     for (size_t i = 0; i < count; i++) {
-        times->count += after[i] - before[i];
+        latencies->count += after[i] - before[i];
     }
+    /* A percentile is the upper bound of the last bucket with less than that share of the requests below it. */
     for (size_t i = 0; i < usage->n_latency_bounds; i++) {
-        times->p50 = 2 * below < times->count ? usage->latency_bounds[i] : times->p50;
-        times->p99 = 100 * below < 99 * times->count ? usage->latency_bounds[i] : times->p99;
+        latencies->p50 = 2 * below < latencies->count ? usage->latency_bounds[i] : latencies->p50;
+        latencies->p99 =
+            100 * below < 99 * latencies->count ? usage->latency_bounds[i] : latencies->p99;
         below += after[i] - before[i];
     }
-    return times;
+    return latencies;
 }
 
-static void add_activity(struct arena *arena, const Etcdcpb__ReportResponse *earlier,
-                         const Etcdcpb__ReportResponse *report, struct member *member)
+/* Sets the row's report, usage and latencies, if the counters of the two reports can be subtracted. */
+static void add_usage(struct arena *arena, const Etcdcpb__ReportResponse *earlier,
+                      const Etcdcpb__ReportResponse *report, struct member_row *member)
 {
     struct usage_delta *usage = ARENA_NEW(arena, struct usage_delta);
     const Etcdcpb__Usage *before = earlier == NULL ? NULL : earlier->usage;
@@ -58,67 +68,70 @@ static void add_activity(struct arena *arena, const Etcdcpb__ReportResponse *ear
         member->report = report;
         member->usage = usage;
         member->reads =
-            times_between(arena, after, before->read_latencies, before->n_read_latencies,
-                          after->read_latencies, after->n_read_latencies);
+            latencies_between(arena, after, before->read_latencies, before->n_read_latencies,
+                              after->read_latencies, after->n_read_latencies);
         member->writes =
-            times_between(arena, after, before->write_latencies, before->n_write_latencies,
-                          after->write_latencies, after->n_write_latencies);
+            latencies_between(arena, after, before->write_latencies, before->n_write_latencies,
+                              after->write_latencies, after->n_write_latencies);
     }
 }
 
-static struct member row_of(struct members *members, const struct health_member *now)
+/* Returns a member's new row. Rates are relative to its row in members->list, which is still the old list. */
+static struct member_row make_row(struct members *members, const struct health_member *current)
 {
-    struct member member = {.health = now,
-                            .id = now->member->id,
-                            .name = name_of(&members->arena, now),
-                            .applied_per_sec = -1};
-    const struct member *previous = find_responder(members, member.id);
-    if (previous == NULL || now->status == NULL) {
+    struct member_row member = {.health = current,
+                                .id = current->member->id,
+                                .name = display_name(&members->arena, current),
+                                .applied_per_sec = -1};
+    const struct member_row *previous = find_row_with_status(members, member.id);
+    if (previous == NULL || current->status == NULL) {
         return member;
     }
     const struct health_member *before = previous->health;
-    if (now->probe->responded_at > before->probe->responded_at &&
-        now->status->raftappliedindex >= before->status->raftappliedindex) {
+    if (current->probe->responded_at > before->probe->responded_at &&
+        current->status->raftappliedindex >= before->status->raftappliedindex) {
         member.applied_per_sec =
-            (double)(now->status->raftappliedindex - before->status->raftappliedindex) *
-            (double)NS_PER_SEC / (double)(now->probe->responded_at - before->probe->responded_at);
+            (double)(current->status->raftappliedindex - before->status->raftappliedindex) *
+            (double)NS_PER_SEC /
+            (double)(current->probe->responded_at - before->probe->responded_at);
     }
-    if (now->probe->report != NULL) {
-        add_activity(&members->arena, before->probe->report, now->probe->report, &member);
+    if (current->probe->report != NULL) {
+        add_usage(&members->arena, before->probe->report, current->probe->report, &member);
     }
     return member;
 }
 
 static int compare_names(const void *left, const void *right)
 {
-    const struct member *a = left;
-    const struct member *b = right;
+    const struct member_row *a = left;
+    const struct member_row *b = right;
     int order = strcmp(a->name, b->name);
     return order != 0 ? order : THREE_WAY(a->id, b->id);
 }
 
-static void round_free(struct members_round *round)
+static void query_free(struct members_query *query)
 {
-    survey_free(&round->survey);
-    sampling_free(&round->sampling);
+    survey_free(&query->survey);
+    sampling_free(&query->sampling);
 }
 
+/* Replaces the rows, and then frees the survey that the old rows pointed into. */
 static void on_survey(void *ctx, const struct survey_result *result)
 {
     struct members *members = ctx;
-    struct member *list = mem_array(result->health.count + 1, sizeof(*list));
+    struct member_row *list = mem_array(result->health.count + 1, sizeof(*list));
     arena_reset(&members->arena);
     for (size_t i = 0; i < result->health.count; i++) {
-        list[i] = row_of(members, &result->health.members[i]);
+        list[i] = make_row(members, &result->health.members[i]);
     }
     qsort(list, result->health.count, sizeof(*list), compare_names);
     mem_free(members->list);
-    round_free(&members->shown);
+    query_free(&members->finished);
     members->list = list;
     members->count = result->health.count;
     members->result = result;
-    members->shown = members->running;
-    members->running = (struct members_round){0};
+    members->finished = members->in_flight;
+    members->in_flight = (struct members_query){0};
 }
 
 static void on_sampling(void *ctx, const struct sampling_result *result)
@@ -136,15 +149,15 @@ void members_start_survey(struct members *members, uint64_t timeout_ns)
         .timeout_ns = timeout_ns, .wants_usage = true, .done = on_sampling, .ctx = members};
     ASSERT(members_is_idle(members));
     if (!members->wants_usage) {
-        members->running.survey = survey_start(monitor_surveyor(members->monitor), &survey);
+        members->in_flight.survey = survey_start(monitor_surveyor(members->monitor), &survey);
     } else {
-        members->running.sampling = sampling_start(members->monitor, &sampling);
+        members->in_flight.sampling = sampling_start(members->monitor, &sampling);
     }
 }
 
 bool members_is_idle(const struct members *members)
 {
-    return members->running.survey == NULL && members->running.sampling == NULL;
+    return members->in_flight.survey == NULL && members->in_flight.sampling == NULL;
 }
 
 int members_open(struct members *members, struct ctl *ctl, bool wants_usage, uint64_t window_ns)
@@ -159,6 +172,7 @@ int members_open(struct members *members, struct ctl *ctl, bool wants_usage, uin
         ERR_OK) {
         return ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", why.text);
     }
+    /* A login times out or is unavailable without a leader. The table must still show such a cluster. */
     uint32_t status = ctl__log_in(ctl, members_client(members), &error);
     if (status != GRPC_OK && status != GRPC_DEADLINE_EXCEEDED && status != GRPC_UNAVAILABLE) {
         return ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error);
@@ -168,11 +182,12 @@ int members_open(struct members *members, struct ctl *ctl, bool wants_usage, uin
 
 void members_close(struct members *members)
 {
+    /* If no member has responded, record the connection errors for the hint that follows the error message. */
     if (members->result != NULL && members->result->health.state == HEALTH_UNKNOWN) {
         hints_note_client(members->ctl, members_client(members));
     }
-    round_free(&members->running);
-    round_free(&members->shown);
+    query_free(&members->in_flight);
+    query_free(&members->finished);
     monitor_free(&members->monitor);
     arena_fini(&members->arena);
     mem_free(members->list);
@@ -183,12 +198,12 @@ struct client *members_client(const struct members *members)
     return surveyor_client(monitor_surveyor(members->monitor));
 }
 
-const struct member *members_leader(const struct members *members)
+const struct member_row *members_leader(const struct members *members)
 {
-    return find_responder(members, members->result->health.leader);
+    return find_row_with_status(members, members->result->health.leader);
 }
 
-uint64_t members_lag(const struct member *leader, const struct member *member)
+uint64_t members_lag(const struct member_row *leader, const struct member_row *member)
 {
     uint64_t newest = leader->health->status->raftappliedindex;
     uint64_t applied = member->health->status->raftappliedindex;

@@ -16,7 +16,8 @@ struct request_latencies {
     uint64_t p99;
 };
 
-struct member {
+/* One row of the table. */
+struct member_row {
     const struct health_member *health;
     uint64_t id;
     const char *name; /* A member without a name has its peer URL, its endpoint or its ID here. */
@@ -28,14 +29,14 @@ struct member {
     const struct request_latencies *writes;
 };
 
-/* One survey, which is a full sampling with `wants_usage`. At most one field is set. */
-struct members_round {
+/* The handle of one survey: `checkup` with `wants_usage`, and otherwise `survey`. Both are NULL if there is none. */
+struct members_query {
     struct survey *survey;
     struct sampling *sampling;
 };
 
 struct members {
-    struct member *list;
+    struct member_row *list;
     size_t count;
     const struct survey_result *result; /* NULL until the first survey has finished */
     const struct diagnosis *diagnosis;  /* NULL like `result`, and always without `wants_usage` */
@@ -43,9 +44,9 @@ struct members {
     struct ctl *ctl;
     bool wants_usage;
     struct monitor *monitor;
-    struct arena arena; /* holds the rates of `list` */
-    struct members_round shown;
-    struct members_round running;
+    struct arena arena;             /* holds the rates of `list` */
+    struct members_query finished;  /* owns the data that `list` and `result` point to */
+    struct members_query in_flight; /* replaces `finished` when it is done */
 };
 
 /* Connects and logs in, after ctl__setup(). A login that fails for lack of a leader is not an error.
@@ -61,10 +62,10 @@ void members_start_survey(struct members *members, uint64_t timeout_ns);
 bool members_is_idle(const struct members *members);
 
 /* Returns the leader if it has returned its status, and otherwise NULL. */
-const struct member *members_leader(const struct members *members);
+const struct member_row *members_leader(const struct members *members);
 /* Returns the number of entries that the leader has applied and this member has not. The two respond at
  * slightly different times, so a busy member may seem to lag a little. */
-uint64_t members_lag(const struct member *leader, const struct member *member);
+uint64_t members_lag(const struct member_row *leader, const struct member_row *member);
 
 /* Appends the line "failure tolerance: N", with the leader's reason if there is one. */
 void members_print_tolerance(const Etcdcpb__FailureTolerance *tolerance, struct buf *out);

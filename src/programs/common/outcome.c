@@ -18,15 +18,15 @@ struct outcome {
     struct buf fields;
     struct buf notes;
     struct buf omissions;
-    struct buf prose;  /* standard output, if it is diverted */
-    struct buf error;  /* the last error that was printed */
-    const char *offer; /* the command suggested with it, or NULL */
-    const char *noun;  /* what a deletion removes, such as "key" */
-    bool has_output;
-    bool has_lines;
-    bool diverts_prose;
-    bool has_changed;
-    bool is_accepted;
+    struct buf diverted_text; /* standard output, if it is diverted */
+    struct buf error;         /* the last error that was printed */
+    const char *offer;        /* the command suggested with it, or NULL */
+    const char *noun;         /* what a deletion removes, such as "key" */
+    bool has_output;          /* Something was written to standard output. */
+    bool is_json_lines;       /* see outcome_follow_lines() */
+    bool diverts_text;        /* Plain text goes to `diverted_text`, for the JSON field "report". */
+    bool has_changed;         /* A write was applied, or may have been. */
+    bool are_omissions_accepted;
 };
 
 struct outcome *outcome_new(void)
@@ -41,7 +41,7 @@ void outcome_free(struct outcome **outcome)
     buf_fini(&(*outcome)->fields);
     buf_fini(&(*outcome)->notes);
     buf_fini(&(*outcome)->omissions);
-    buf_fini(&(*outcome)->prose);
+    buf_fini(&(*outcome)->diverted_text);
     buf_fini(&(*outcome)->error);
     mem_free(*outcome);
     *outcome = NULL;
@@ -49,8 +49,9 @@ void outcome_free(struct outcome **outcome)
 
 /* ---- facts ----------------------------------------------------------------------------------- */
 
-__attribute__((format(printf, 4, 0))) static void
-report(struct ctl *ctl, const char *label, struct buf *list, const char *format, va_list args)
+__attribute__((format(printf, 4, 0))) static void print_and_list(struct ctl *ctl, const char *label,
+                                                                 struct buf *list,
+                                                                 const char *format, va_list args)
 {
     char text[TEXT_BYTES_MAX];
     vsnprintf(text, sizeof(text), format, args);
@@ -65,7 +66,7 @@ void outcome_note(struct ctl *ctl, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    report(ctl, "Note", &ctl->outcome->notes, format, args);
+    print_and_list(ctl, "Note", &ctl->outcome->notes, format, args);
     va_end(args);
 }
 
@@ -73,13 +74,13 @@ void outcome_omit(struct ctl *ctl, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    report(ctl, "Warning", &ctl->outcome->omissions, format, args);
+    print_and_list(ctl, "Warning", &ctl->outcome->omissions, format, args);
     va_end(args);
 }
 
 void outcome_accept_omissions(struct ctl *ctl)
 {
-    ctl->outcome->is_accepted = true;
+    ctl->outcome->are_omissions_accepted = true;
 }
 
 void outcome_name_deletions(struct ctl *ctl, const char *noun)
@@ -105,18 +106,18 @@ void outcome_count(struct ctl *ctl, const char *name, uint64_t count)
 
 void outcome_follow_lines(struct ctl *ctl)
 {
-    ctl->outcome->has_lines = true;
+    ctl->outcome->is_json_lines = true;
 }
 
 void outcome_report_prose(struct ctl *ctl)
 {
-    ctl->outcome->diverts_prose = outcome_is_json(ctl);
+    ctl->outcome->diverts_text = outcome_is_json(ctl);
 }
 
 void outcome_on_output(struct ctl *ctl)
 {
-    if (ctl->outcome->diverts_prose) {
-        buf_append_slice(&ctl->outcome->prose, buf_slice(&ctl->out));
+    if (ctl->outcome->diverts_text) {
+        buf_append_slice(&ctl->outcome->diverted_text, buf_slice(&ctl->out));
         buf_reset(&ctl->out);
     } else {
         ctl->outcome->has_output = true;
@@ -141,16 +142,16 @@ static const struct pflag *find_flag(const struct ctl *ctl, const char *name)
 static bool has_unaccepted_omissions(const struct ctl *ctl)
 {
     const struct pflag *accept = find_flag(ctl, "accept-partial");
-    return ctl->outcome->omissions.len > 0 && !ctl->outcome->is_accepted &&
+    return ctl->outcome->omissions.len > 0 && !ctl->outcome->are_omissions_accepted &&
            (accept == NULL || !accept->boolean);
 }
 
-static bool exceeds_bound(const struct ctl *ctl, uint64_t deletes)
+static bool exceeds_max_deletes(const struct ctl *ctl, uint64_t deletes)
 {
     return deletes > 0 && deletes > pflag_u64(ctl->call->flags, "max-deletes");
 }
 
-static bool has_bound(const struct ctl *ctl)
+static bool has_max_deletes(const struct ctl *ctl)
 {
     const struct pflag *bound = find_flag(ctl, "max-deletes");
     return bound != NULL && bound->changed;
@@ -159,16 +160,18 @@ static bool has_bound(const struct ctl *ctl)
 /* Suggests one command line with all the missing flags, so that the user is not refused twice. */
 static void offer_acceptance(struct ctl *ctl, uint64_t deletes)
 {
-    bool needs_bound = exceeds_bound(ctl, deletes);
-    bool needs_flag = has_unaccepted_omissions(ctl);
-    if (needs_flag && find_flag(ctl, "accept-partial") == NULL) {
+    bool needs_max_deletes = exceeds_max_deletes(ctl, deletes);
+    bool needs_accept_partial = has_unaccepted_omissions(ctl);
+    if (needs_accept_partial && find_flag(ctl, "accept-partial") == NULL) {
         return;
     }
     const char *bound = arena_printf(&ctl->arena, "--max-deletes=%" PRIu64, deletes);
-    const char *omitted[] = {"accept-partial", needs_bound ? "max-deletes" : NULL, NULL};
-    ctl__offer(ctl, omitted + !needs_flag,
-               arena_printf(&ctl->arena, "%s%s%s", needs_flag ? "--accept-partial" : "",
-                            needs_flag && needs_bound ? " " : "", needs_bound ? bound : ""));
+    /* The flags to remove from the repeated command line. The first is skipped unless it is added again. */
+    const char *omitted[] = {"accept-partial", needs_max_deletes ? "max-deletes" : NULL, NULL};
+    ctl__offer(ctl, omitted + !needs_accept_partial,
+               arena_printf(&ctl->arena, "%s%s%s", needs_accept_partial ? "--accept-partial" : "",
+                            needs_accept_partial && needs_max_deletes ? " " : "",
+                            needs_max_deletes ? bound : ""));
 }
 
 static int confirm_deletes(struct ctl *ctl, uint64_t deletes)
@@ -198,7 +201,7 @@ static int confirm_deletes(struct ctl *ctl, uint64_t deletes)
 
 int outcome_approve_dry_run(struct ctl *ctl, uint64_t deletes)
 {
-    if (!has_bound(ctl) || !exceeds_bound(ctl, deletes)) {
+    if (!has_max_deletes(ctl) || !exceeds_max_deletes(ctl, deletes)) {
         return CTL_OK;
     }
     offer_acceptance(ctl, deletes);
@@ -221,13 +224,14 @@ int outcome_approve(struct ctl *ctl, uint64_t deletes)
             ctl, CTL_ERROR,
             "the result would be incomplete, for the reasons above; nothing was changed");
     }
-    return deletes == 0 || has_bound(ctl) ? outcome_approve_dry_run(ctl, deletes)
-                                          : confirm_deletes(ctl, deletes);
+    return deletes == 0 || has_max_deletes(ctl) ? outcome_approve_dry_run(ctl, deletes)
+                                                : confirm_deletes(ctl, deletes);
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- exit status ----------------------------------------------------------------------------- */
 
-/* A command may fail before it has read its environment, which only etcdctl does. */
+/* Reads the flag and the variable directly, because a command may fail before it has applied its environment. Only
+ * etcdctl has such variables. */
 bool outcome_is_json(const struct ctl *ctl)
 {
     const struct pflag *flag = find_flag(ctl, "write-out");
@@ -238,7 +242,7 @@ bool outcome_is_json(const struct ctl *ctl)
     return strcmp(format, "json") == 0 || strcmp(format, "json-hex") == 0;
 }
 
-static bool is_ours(const struct command_path *path)
+static bool is_absent_upstream(const struct command_path *path)
 {
     for (size_t i = 0; i < path->depth; i++) {
         if (path->steps[i]->is_extra) {
@@ -265,18 +269,18 @@ static void print_text(const char *name, struct slice text, struct buf *out)
     }
 }
 
-static void add_report(struct ctl *ctl)
+static void add_report_field(struct ctl *ctl)
 {
     struct buf *list = outcome_field(ctl, "report");
     buf_append_byte(list, '[');
-    for (struct slice rest = buf_slice(&ctl->outcome->prose); rest.len > 0;) {
+    for (struct slice rest = buf_slice(&ctl->outcome->diverted_text); rest.len > 0;) {
         struct slice line;
         rest = slice_split(rest, '\n', &line);
         json_append_string(list, line);
         buf_append_str(list, rest.len > 0 ? "," : "");
     }
     buf_append_byte(list, ']');
-    ctl->outcome->diverts_prose = false;
+    ctl->outcome->diverts_text = false;
 }
 
 static void print_json(struct ctl *ctl, bool has_failed, bool is_partial)
@@ -284,8 +288,9 @@ static void print_json(struct ctl *ctl, bool has_failed, bool is_partial)
     const struct outcome *outcome = ctl->outcome;
     struct buf *out = &ctl->out;
     /* With one object per line, a complete result adds no outcome line, even if the output is empty. */
-    bool is_due = outcome->has_lines ? has_failed || is_partial : !outcome->has_output;
-    if (!is_due && outcome->fields.len == 0) {
+    bool needs_outcome_line =
+        outcome->is_json_lines ? has_failed || is_partial : !outcome->has_output;
+    if (!needs_outcome_line && outcome->fields.len == 0) {
         return;
     }
     buf_printf(out, "{\"outcome\":\"%s\"",
@@ -312,13 +317,15 @@ int outcome_end(struct ctl *ctl, int code)
     } else if (code != CTL_OK && outcome->has_changed) {
         code = CTL_PARTIAL;
     }
-    bool is_reported = outcome->diverts_prose || (is_ours(ctl->call->path) && outcome_is_json(ctl));
-    if (outcome->diverts_prose) {
-        add_report(ctl);
+    bool prints_json =
+        outcome->diverts_text || (is_absent_upstream(ctl->call->path) && outcome_is_json(ctl));
+    if (outcome->diverts_text) {
+        add_report_field(ctl);
     }
-    if (is_reported) {
+    if (prints_json) {
+        /* A partial result, a drift and a status without an error after JSON lines are not failures. */
         bool has_failed = code != CTL_OK && code != CTL_PARTIAL && code != CTL_DRIFT &&
-                          (has_error || !outcome->has_lines);
+                          (has_error || !outcome->is_json_lines);
         print_json(ctl, has_failed, code == CTL_PARTIAL || outcome->omissions.len > 0);
     }
     ctl__flush(ctl);

@@ -84,7 +84,7 @@ void prefixes_sort(struct prefixes *prefixes, enum prefixes_order order)
         [PREFIXES_BY_BYTES] = compare_bytes,
         [PREFIXES_BY_NAME] = compare_names,
     };
-    /* Sorting moves the rows that the map points to. */
+    /* Empty the map, because sorting moves the rows that it points to. */
     map_fini(&prefixes->map);
     map_init(&prefixes->map);
     if (prefixes->count > 0) {

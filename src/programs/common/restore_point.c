@@ -1,3 +1,13 @@
+/* resolve() has the steps:
+ *
+ * 1. Select the timeline and the revision, from the requested time or revision, or else the newest.
+ * 2. Find the chain that leads to that revision.
+ * 3. Fail if the result is probably not what the operator wants: the timeline began with an empty or unrelated
+ *    cluster (a "broken lineage"), newer files are missing, or the snapshot with the right users is missing.
+ *
+ * The terms of backup/folder.h: a timeline is one history of the cluster, and a folder has one selected at a time. A
+ * chain is a snapshot and the change files after it. A span is a range of revisions without a gap;
+ * `span.first->last` is its first revision. An "offer" is the corrected command line that an error suggests. */
 #include "programs/common/restore_point.h"
 
 #include "backup/ends.h"
@@ -42,7 +52,7 @@ void restore_point_offer_older_users(struct ctl *ctl, struct errbuf *why)
                     "--accept-older-users");
 }
 
-static void list_choices(struct backup_folder *folder, struct buf *out)
+static void list_timelines(struct backup_folder *folder, struct buf *out)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     uint64_t selected = folder->timeline;
@@ -66,16 +76,17 @@ static void list_choices(struct backup_folder *folder, struct buf *out)
     backup_folder_select(folder, selected);
 }
 
-/* Fails with `cause`, because only the operator can choose. */
-static FALLIBLE refuse_to_choose(struct ctl *ctl, struct backup_folder *folder, const char *cause,
-                                 struct errbuf *why)
+/* Lists the timelines and fails with `cause`, because only the operator can choose one. */
+static FALLIBLE fail_ambiguous_timeline(struct ctl *ctl, struct backup_folder *folder,
+                                        const char *cause, struct errbuf *why)
 {
-    list_choices(folder, &ctl->err);
+    list_timelines(folder, &ctl->err);
     return errf(why, ERR_INVALID, "%s; choose the one to restore with --timeline", cause);
 }
 
 /* ---- the timeline ---------------------------------------------------------------------------- */
 
+/* Selects the newest timeline, and prints a note if that is not the one with the highest ID. */
 static void select_latest(struct ctl *ctl, struct restore_point *point)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
@@ -118,7 +129,7 @@ static FALLIBLE open_timeline(struct ctl *ctl, const struct restore_point_reques
     return err;
 }
 
-static bool begins_by(struct backup_folder *folder, int64_t revision)
+static bool starts_at_or_before(struct backup_folder *folder, int64_t revision)
 {
     struct backup_span first;
     return backup_span_after(folder, -1, &first) && first.first->last <= revision;
@@ -135,14 +146,14 @@ static FALLIBLE select_by_revision(struct ctl *ctl, struct backup_folder *folder
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
         bool has_revision = revision <= backup_folder_last(folder);
-        if (begins_by(folder, revision) && (has_revision || count == 0)) {
+        if (starts_at_or_before(folder, revision) && (has_revision || count == 0)) {
             chosen = folder->timeline;
             count += has_revision;
         }
     }
     backup_folder_select(folder, chosen);
     if (count > 1) {
-        return refuse_to_choose(
+        return fail_ambiguous_timeline(
             ctl, folder,
             arena_printf(&ctl->arena, "%zu timelines have a revision %" PRId64, count, revision),
             why);
@@ -154,14 +165,17 @@ static FALLIBLE select_by_revision(struct ctl *ctl, struct backup_folder *folder
     return ERR_OK;
 }
 
-/* Timelines of different directories are ordered by the clocks of their services, which may be wrong. */
-static FALLIBLE check_is_latest(struct ctl *ctl, struct backup_folder *folder, struct errbuf *why)
+/* Fails if another timeline has files that are clearly later than those of the selected one. Timelines of different
+ * directories are ordered by the clocks of their services, which may be wrong. */
+static FALLIBLE check_no_later_timeline(struct ctl *ctl, struct backup_folder *folder,
+                                        struct errbuf *why)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     char other[BACKUP_TIMELINE_LEN + 1];
     int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
-    const struct backup_file *latest = NULL; /* of the files whose time is not in the future */
-    int64_t own_ms = 0;
+    /* the latest file of another timeline; future times are ignored */
+    const struct backup_file *latest = NULL;
+    int64_t own_ms = 0; /* the time of the selected timeline's latest file */
     for (size_t i = 0; i < folder->all_count; i++) {
         const struct backup_file *file = &folder->all[i];
         if (file->ms > now_ms + BACKUP_SKEW_MS) {
@@ -177,7 +191,7 @@ static FALLIBLE check_is_latest(struct ctl *ctl, struct backup_folder *folder, s
     if (latest == NULL || latest->ms < own_ms + (is_from_future ? 0 : 2 * PRECISION_MS)) {
         return ERR_OK;
     }
-    return refuse_to_choose(
+    return fail_ambiguous_timeline(
         ctl, folder,
         arena_printf(&ctl->arena, "timeline %s started last, but timeline %s has later timestamps",
                      backup_timeline_text(folder->timeline, id),
@@ -197,7 +211,8 @@ void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder
     }
 }
 
-/* Hosts that have lost their disks bootstrap an empty cluster, and the backup service follows it. */
+/* Fails a restore without --timeline if the timeline began with an empty or unrelated cluster. That happens when
+ * hosts that have lost their disks bootstrap a new cluster, and the backup service follows it. */
 static FALLIBLE check_lineage(struct ctl *ctl, struct restore_point *point, struct errbuf *why)
 {
     struct backup_folder *folder = &point->folder;
@@ -212,12 +227,13 @@ static FALLIBLE check_lineage(struct ctl *ctl, struct restore_point *point, stru
         return errf(why, ERR_NOT_FOUND, "%s: files were deleted while they were read",
                     folder->path);
     }
-    return refuse_to_choose(ctl, folder,
-                            arena_printf(&ctl->arena,
-                                         "timeline %s began with an empty or unrelated cluster, "
-                                         "and lacks data of the older timelines",
-                                         backup_timeline_text(origin, id)),
-                            why);
+    return fail_ambiguous_timeline(
+        ctl, folder,
+        arena_printf(&ctl->arena,
+                     "timeline %s began with an empty or unrelated cluster, "
+                     "and lacks data of the older timelines",
+                     backup_timeline_text(origin, id)),
+        why);
 }
 
 /* ---- the revision ---------------------------------------------------------------------------- */
@@ -229,7 +245,7 @@ static enum err offer_nearest(struct ctl *ctl, struct restore_point *point, int6
 {
     struct backup_span span;
     struct backup_span next;
-    /* The offer names the timeline, so it would also accept an unrelated one. */
+    /* Check the lineage first: the offer includes --timeline, which would bypass that check. */
     TRY(check_lineage(ctl, point, why));
     if (!backup_span_after(&point->folder, -1, &span)) {
         return err;
@@ -245,8 +261,8 @@ static enum err offer_nearest(struct ctl *ctl, struct restore_point *point, int6
     return err;
 }
 
-static FALLIBLE refuse_time(struct ctl *ctl, struct restore_point *point,
-                            const struct backup_moment *found, struct errbuf *why)
+static FALLIBLE fail_time_not_covered(struct ctl *ctl, struct restore_point *point,
+                                      const struct backup_moment *found, struct errbuf *why)
 {
     struct buf text = {0};
     buf_printf(&text, "%s revision %" PRId64 " at ",
@@ -263,6 +279,8 @@ static FALLIBLE refuse_time(struct ctl *ctl, struct restore_point *point,
     return offer_nearest(ctl, point, found->point.revision, ERR_INVALID, why);
 }
 
+/* Finds the recorded times before and after point->ms. If a file is unreadable or the backup begins later, the error
+ * offers the nearest state. */
 static FALLIBLE look_up_time(struct ctl *ctl, struct restore_point *point,
                              struct backup_moment *out, struct errbuf *why)
 {
@@ -281,15 +299,18 @@ static FALLIBLE look_up_time(struct ctl *ctl, struct restore_point *point,
     return offer_nearest(ctl, point, 0, err, why);
 }
 
-static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_request *request,
-                          struct restore_point *out, struct errbuf *why)
+/* Selects the timeline and the revision that were current at request->time. A time in a gap is an error, and so is
+ * one after the backup's end, except for RESTORE_POINT_UNDO. */
+static FALLIBLE resolve_time(struct ctl *ctl, const struct restore_point_request *request,
+                             struct restore_point *out, struct errbuf *why)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     struct backup_moment found = {0};
     uint64_t expected = out->folder.timeline;
     int64_t now = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
     TRY(time_text_parse(slice_str(request->time), now, &out->ms, why));
-    /* The time in a file's name is truncated to a second, and its revision is exact. */
+    /* The time may be the name of a backup file. Use that file's revision, because its time is truncated to a
+     * second. */
     const char *slash = strrchr(request->time, '/');
     struct backup_file file;
     if (backup_file_parse(slash == NULL ? request->time : slash + 1, &file) &&
@@ -307,15 +328,17 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_request *r
         covered->revision == found.point.revision && covered->ms > found.point.ms) {
         found.point.ms = MIN(covered->ms, out->ms);
     }
+    /* `found.point` is the last record up to the time, and `next_ms` is the time of the next record, or 0. */
     bool is_unchanged =
         found.next_ms != 0 && !found.is_uncertain && found.next_revision == found.point.revision;
     out->current_ms = is_unchanged ? out->ms : found.point.ms;
-    /* The second of a recorded point counts as that point, so that a time from `backup list` selects it. */
+    /* The time is covered if it lies between two reliable records, or in the same second as a record, so that a time
+     * from `backup list` selects that record. */
     bool is_covered = (found.next_ms != 0 && !found.is_uncertain) ||
                       out->ms / PRECISION_MS == found.point.ms / PRECISION_MS;
     out->is_past_end = !is_covered && found.next_ms == 0;
     if (!is_covered && !(out->is_past_end && request->use == RESTORE_POINT_UNDO)) {
-        return refuse_time(ctl, out, &found, why);
+        return fail_time_not_covered(ctl, out, &found, why);
     }
     if (found.timeline != expected) {
         buf_printf(&ctl->err, "That time is in the older timeline %s.\n",
@@ -336,8 +359,8 @@ static FALLIBLE find_chain(struct restore_point *point, struct errbuf *why)
 
 /* Fails unless the selected state is really the newest one. `recorded` is the last revision that the timeline should
  * have; the service reports a file only after it has stored it. */
-static FALLIBLE check_is_newest(struct ctl *ctl, struct restore_point *point, int64_t recorded,
-                                struct errbuf *why)
+static FALLIBLE check_nothing_newer(struct ctl *ctl, struct restore_point *point, int64_t recorded,
+                                    struct errbuf *why)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     const struct backup_status *status = &point->status;
@@ -350,26 +373,27 @@ static FALLIBLE check_is_newest(struct ctl *ctl, struct restore_point *point, in
         errf(why, ERR_INVALID, "%s: the files of the newest timeline, %s, are missing",
              point->folder.path, backup_timeline_text(status->timeline, id));
     } else {
-        return check_is_latest(ctl, &point->folder, why);
+        return check_no_later_timeline(ctl, &point->folder, why);
     }
     return offer_nearest(ctl, point, point->revision, ERR_INVALID, why);
 }
 
-/* Returns true if the restore needs users and would skip the `lost` snapshot. Only snapshots record users and roles, so
- * any lost one may have changed them. */
+/* Returns true if the restore needs users and would skip the `lost` snapshot. Only snapshots record users and roles,
+ * so the lost snapshot may have had different ones. */
 static bool lacks_users(const struct restore_point *point, struct changefile_point lost)
 {
     return point->request->needs_users &&
            backup_chain_skips(&point->chain, point->revision, point->ms, lost);
 }
 
-static FALLIBLE find(struct ctl *ctl, const struct restore_point_request *request,
-                     struct restore_point *out, struct errbuf *why)
+static FALLIBLE resolve(struct ctl *ctl, const struct restore_point_request *request,
+                        struct restore_point *out, struct errbuf *why)
 {
     bool is_any_timeline = request->timeline[0] == '\0';
+    /* INT64_MAX: the newest */
     out->revision = request->revision == 0 ? INT64_MAX : request->revision;
     if (request->time[0] != '\0') {
-        TRY(find_time(ctl, request, out, why));
+        TRY(resolve_time(ctl, request, out, why));
     } else if (request->revision != 0 && is_any_timeline) {
         TRY(select_by_revision(ctl, &out->folder, request->revision, why));
     }
@@ -381,7 +405,7 @@ static FALLIBLE find(struct ctl *ctl, const struct restore_point_request *reques
     const struct backup_end end = backup_end_expected(&out->folder, &out->status);
     if (out->revision == INT64_MAX) {
         out->revision = out->chain.last;
-        TRY(check_is_newest(ctl, out, end.last, why));
+        TRY(check_nothing_newer(ctl, out, end.last, why));
     }
     if (lacks_users(out, end.snapshot)) {
         errf(why, ERR_INVALID, "%s: the snapshot of revision %" PRId64 " is missing",
@@ -399,7 +423,7 @@ FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_request 
     bool is_outdated = true;
     for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
         TRY(open_timeline(ctl, request, out, why));
-        err = find(ctl, request, out, why);
+        err = resolve(ctl, request, out, why);
         is_outdated = restore_point_is_outdated(out, err);
         if (err != ERR_OK) {
             restore_point_fini(out);

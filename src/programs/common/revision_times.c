@@ -1,3 +1,6 @@
+/* Each member records "points": pairs of a time and the revision that it had then (state/timeline.h). The Points RPC
+ * returns them. A point is "unverified" if it comes from a backup, an older release or a clock that may have been
+ * wrong. ctl->source is set if the command reads a backup instead of a cluster. */
 #include "programs/common/revision_times.h"
 
 #include "programs/common/changes.h"
@@ -34,7 +37,7 @@ static struct time_poll *poll_points(struct ctl *ctl, const Etcdcpb__PointsReque
 /* ---- the revision of a time -------------------------------------------------------------------- */
 
 /* Formats `ms` as an argument for --at, rounded up to a whole second. */
-static const char *print_after(struct ctl *ctl, int64_t ms)
+static const char *format_rounded_up(struct ctl *ctl, int64_t ms)
 {
     struct buf text = {0};
     time_text_print(ms + 999, &text);
@@ -43,15 +46,16 @@ static const char *print_after(struct ctl *ctl, int64_t ms)
     return copy;
 }
 
-static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
-                  const struct time_point *found)
+/* Prints why the time has no revision, and returns the exit code. */
+static int fail_lookup(struct ctl *ctl, const struct time_poll_result *polled,
+                       const struct time_point *found)
 {
     const Etcdcpb__PointsResponse *reply = polled->replies[found->source];
     if (found->result == TIME_POINT_TOO_OLD) {
         return ctl__fail(ctl, CTL_ERROR,
                          "the requested time is before the start of the available history: the "
                          "oldest time available is '%s'%s",
-                         print_after(ctl, reply->earliest),
+                         format_rounded_up(ctl, reply->earliest),
                          ctl->source == NULL ? ". For an earlier one, " UNDO_BACKUP_HINT : "");
     }
     if (found->result == TIME_POINT_DISCARDED) {
@@ -59,8 +63,8 @@ static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
                          "the cluster was restored from a backup or started with "
                          "--force-new-cluster, and has no history between '%s' and '%s'. For that "
                          "period, " UNDO_BACKUP_HINT,
-                         print_after(ctl, reply->discarded_from),
-                         print_after(ctl, reply->discarded_until));
+                         format_rounded_up(ctl, reply->discarded_from),
+                         format_rounded_up(ctl, reply->discarded_until));
     }
     if (found->result == TIME_POINT_FUTURE) {
         return ctl__fail(ctl, CTL_ERROR,
@@ -84,37 +88,39 @@ static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
             : arena_printf(&ctl->arena,
                            "%s was down or lagging at that time, or its clock has jumped",
                            polled->endpoints[found->source]),
-        (long long)found->before.revision, print_after(ctl, found->before.ms),
-        (long long)found->after.revision, print_after(ctl, found->after.ms),
+        (long long)found->before.revision, format_rounded_up(ctl, found->before.ms),
+        (long long)found->after.revision, format_rounded_up(ctl, found->after.ms),
         ctl->source != NULL ? "" : ", or pass the endpoints of all members");
 }
 
-static int choose(struct ctl *ctl, const struct time_poll_result *polled, int64_t ms,
-                  enum revision_times_use use, int64_t *out)
+/* Sets *out to the revision for `ms`. If the result is uncertain, it fails and suggests the command with that
+ * revision. */
+static int pick_revision(struct ctl *ctl, const struct time_poll_result *polled, int64_t ms,
+                         enum revision_times_use use, int64_t *out)
 {
     struct time_point found = time_point_find(polled->replies, polled->count, ms);
     if (found.result != TIME_POINT_FOUND) {
         if (polled->clock_warning != NULL) {
             outcome_note(ctl, "%s", polled->clock_warning);
         }
-        return refuse(ctl, polled, &found);
+        return fail_lookup(ctl, polled, &found);
     }
     *out = found.before.revision + (use == REVISION_TIMES_SINCE);
-    const char *doubt =
+    const char *uncertainty =
         !found.is_verified && ctl->source == NULL
             ? arena_printf(&ctl->arena, TIME_POINT_UNVERIFIED, found.before.revision)
             : polled->clock_warning;
-    if (doubt == NULL) {
+    if (uncertainty == NULL) {
         return CTL_OK;
     }
-    static const char *const replaced[][3] = {[REVISION_TIMES_AT] = {"rev", "at", NULL},
-                                              [REVISION_TIMES_SINCE] = {"since", NULL}};
-    const char *flag = arena_printf(&ctl->arena, "--%s=%" PRId64, replaced[use][0], *out);
-    ctl__offer(ctl, replaced[use], flag);
+    static const char *const replaced_flags[][3] = {[REVISION_TIMES_AT] = {"rev", "at", NULL},
+                                                    [REVISION_TIMES_SINCE] = {"since", NULL}};
+    const char *flag = arena_printf(&ctl->arena, "--%s=%" PRId64, replaced_flags[use][0], *out);
+    ctl__offer(ctl, replaced_flags[use], flag);
     return ctl__fail(ctl, CTL_ERROR,
                      "cannot map the requested time to a revision with certainty. %s The likeliest "
                      "result is %s",
-                     doubt, flag);
+                     uncertainty, flag);
 }
 
 int revision_times_find(struct ctl *ctl, const char *text, enum revision_times_use use,
@@ -134,7 +140,7 @@ int revision_times_find(struct ctl *ctl, const char *text, enum revision_times_u
                                "for revisions: use %s, or --backup",
                                use == REVISION_TIMES_AT ? "--rev" : "--since with a revision")
                : polled->error != NULL ? ctl__fail_text(ctl, CTL_ERROR, slice_str(polled->error))
-                                       : choose(ctl, polled, ms, use, out);
+                                       : pick_revision(ctl, polled, ms, use, out);
     time_poll_free(&poll);
     return code;
 }
@@ -192,17 +198,19 @@ int revision_times_load(struct ctl *ctl, struct revision_times *out)
     return code;
 }
 
-static bool find_earliest(const struct revision_times *times, int64_t revision, bool is_verified,
+/* Sets *ms_out to the earliest time at which any member recorded `revision` or a later one. Returns false, and
+ * leaves *ms_out, unless some member's two points around the revision are close enough to date it. */
+static bool find_earliest(const struct revision_times *times, int64_t revision, bool needs_verified,
                           int64_t *ms_out)
 {
     int64_t earliest_ms = INT64_MAX;
     bool is_known = false;
     for (size_t i = 0; i < times->count; i++) {
         const struct timeline *timeline = &times->members[i].timeline;
-        size_t at = timeline_below(timeline, revision);
-        if (at + 1 < timeline->count && timeline->points[at].revision < revision &&
-            (!is_verified || timeline->points[at + 1].confirmed_ms != 0)) {
-            const struct timeline_point *before = &timeline->points[at];
+        size_t index = timeline_below(timeline, revision);
+        if (index + 1 < timeline->count && timeline->points[index].revision < revision &&
+            (!needs_verified || timeline->points[index + 1].confirmed_ms != 0)) {
+            const struct timeline_point *before = &timeline->points[index];
             is_known = is_known || timeline_is_known(before[0], before[1], times->members[i].now);
             earliest_ms = MIN(before[1].ms, earliest_ms);
         }

@@ -36,6 +36,7 @@ FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why)
 {
     const struct terminal *terminal = ctl->terminal;
     const char *prefix = arena_printf(&ctl->arena, "%s/etcdctl", scratch_parent(ctl));
+    /* Install the signal handlers with the first directory only. */
     if (terminal->on_interrupt != NULL && ctl->scratch == NULL) {
         terminal->on_interrupt(terminal->ctx, ctl->env, on_interrupt, ctl);
     }
@@ -44,6 +45,7 @@ FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why)
     }
     ctl->scratch = new_path(ctl, prefix);
     TRY(disk_mkdir(ctl->env->disk, ctl->scratch, 0700, why));
+    /* Keep the directory's data in unlinked files, so that none remains after a crash. */
     if (terminal->hide_files != NULL && !terminal->hide_files(ctl->env, ctl->scratch)) {
         outcome_note(ctl,
                      "cannot use unlinked files, which need /proc. If this command is "

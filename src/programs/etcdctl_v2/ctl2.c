@@ -33,7 +33,7 @@ void ctl2__flush(struct ctl2 *ctl)
     write_out(ctl, TERMINAL_STDERR, &ctl->err);
 }
 
-int ctl2__refuse(struct ctl2 *ctl, const char *format, ...)
+int ctl2__fail_plain(struct ctl2 *ctl, const char *format, ...)
 {
     char *message = NULL;
     va_list args;
@@ -75,8 +75,8 @@ static void on_signal(int signum, void *arg)
 
 void ctl2__catch_signals(struct ctl2 *ctl)
 {
-    if (!ctl->has_signal && ctl->terminal->on_interrupt != NULL) {
-        ctl->has_signal = true;
+    if (!ctl->has_signal_handler && ctl->terminal->on_interrupt != NULL) {
+        ctl->has_signal_handler = true;
         ctl->terminal->on_interrupt(ctl->terminal->ctx, ctl->env, on_signal, ctl);
     }
 }
@@ -94,52 +94,54 @@ void ctl2__wait(struct ctl2 *ctl, const bool *done)
     }
 }
 
-struct nap {
+struct sleep_state {
     struct timer timer;
-    bool is_over;
+    bool is_done;
 };
 
-static void nap_over(struct timer *timer)
+static void on_sleep_done(struct timer *timer)
 {
-    CONTAINER_OF(timer, struct nap, timer)->is_over = true;
+    CONTAINER_OF(timer, struct sleep_state, timer)->is_done = true;
 }
 
 void ctl2__sleep(struct ctl2 *ctl, uint64_t ns)
 {
-    struct nap nap = {.is_over = false};
+    struct sleep_state sleep_state = {.is_done = false};
     ctl2__flush(ctl);
-    timer_init(&nap.timer, nap_over);
-    timer_start(ctl->loop, &nap.timer, env_now_mono(ctl->env) + ns);
-    ctl2__wait(ctl, &nap.is_over);
-    timer_stop(ctl->loop, &nap.timer);
+    timer_init(&sleep_state.timer, on_sleep_done);
+    timer_start(ctl->loop, &sleep_state.timer, env_now_mono(ctl->env) + ns);
+    ctl2__wait(ctl, &sleep_state.is_done);
+    timer_stop(ctl->loop, &sleep_state.timer);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-struct waiting {
+struct request_state {
     struct ctl2 *ctl;
     struct client2_response response;
-    bool is_over;
+    bool is_done;
 };
 
 static void on_response(void *ctx, const struct client2_response *response)
 {
-    struct waiting *waiting = ctx;
-    struct ctl2 *ctl = waiting->ctl;
-    waiting->response = *response;
+    struct request_state *request_state = ctx;
+    struct ctl2 *ctl = request_state->ctl;
+    request_state->response = *response;
     if (response->why != NULL) {
-        waiting->response.why = arena_strndup(&ctl->arena, response->why, strlen(response->why));
+        request_state->response.why =
+            arena_strndup(&ctl->arena, response->why, strlen(response->why));
     }
     if (response->detail != NULL) {
-        waiting->response.detail =
+        request_state->response.detail =
             arena_strndup(&ctl->arena, response->detail, strlen(response->detail));
     }
     buf_reset(&ctl->body);
     buf_append_slice(&ctl->body, response->body);
-    waiting->response.body = buf_slice(&ctl->body);
-    waiting->is_over = true;
+    request_state->response.body = buf_slice(&ctl->body);
+    request_state->is_done = true;
 }
 
+/* A --total-timeout of 0 or less expires immediately. */
 uint64_t ctl2__total_timeout_ns(const struct urfave_call *call)
 {
     int64_t timeout = urfave_global_int(call, "total-timeout");
@@ -156,26 +158,26 @@ static bool has_no_v2_api(const struct client2_response *response)
 void ctl2__request(struct ctl2 *ctl, const struct urfave_call *call,
                    const struct client2_request *request, struct client2_response *out)
 {
-    struct waiting waiting = {.ctl = ctl};
+    struct request_state request_state = {.ctl = ctl};
     struct client2_request copy = *request;
     if (!request->is_long_poll) {
         copy.total_ns = ctl2__total_timeout_ns(call);
     }
     ctl2__flush(ctl);
     loop_turn(ctl->loop, false); /* updates the loop's clock: the user may have typed for minutes */
-    struct client2_call *pending = client2_start(ctl->client, &copy, on_response, &waiting);
-    ctl2__wait(ctl, &waiting.is_over);
-    if (!waiting.is_over) {
+    struct client2_call *pending = client2_start(ctl->client, &copy, on_response, &request_state);
+    ctl2__wait(ctl, &request_state.is_done);
+    if (!request_state.is_done) {
         client2_cancel(&pending);
-        waiting.response =
+        request_state.response =
             (struct client2_response){.err = ERR_CANCELED, .why = "context canceled"};
-    } else if (has_no_v2_api(&waiting.response)) {
-        waiting.response = (struct client2_response){
+    } else if (has_no_v2_api(&request_state.response)) {
+        request_state.response = (struct client2_response){
             .err = ERR_UNSUPPORTED,
             .why = "the server does not serve the v2 API: start it with --enable-v2, or use the "
                    "commands for v3 (ETCDCTL_API=3)"};
     }
-    *out = waiting.response;
+    *out = request_state.response;
 }
 
 enum err ctl2__read_json(struct ctl2 *ctl, const struct client2_response *response,
@@ -197,7 +199,7 @@ const char *ctl2__path(struct ctl2 *ctl, const char *prefix, const char *name)
 
 /* ---- flags and environment variables ---------------------------------------------------------- */
 
-static const char *or_variable(struct ctl2 *ctl, const char *value, const char *variable)
+static const char *value_or_env(struct ctl2 *ctl, const char *value, const char *variable)
 {
     return value[0] != 0 ? value : environment_get(ctl->environment, variable);
 }
@@ -207,7 +209,7 @@ static FALLIBLE discovered_text(struct ctl2 *ctl, const struct urfave_call *call
                                 struct errbuf *why)
 {
     const char *domain =
-        or_variable(ctl, urfave_global_str(call, "discovery-srv"), "ETCDCTL_DISCOVERY_SRV");
+        value_or_env(ctl, urfave_global_str(call, "discovery-srv"), "ETCDCTL_DISCOVERY_SRV");
     const struct srv_endpoints_options options = {
         .resolver = ctl->terminal->resolver,
         .domain = domain,
@@ -237,7 +239,7 @@ static const char *endpoints_text(struct ctl2 *ctl, const struct urfave_call *ca
                                            {"endpoint", "ETCDCTL_ENDPOINT"},
                                            {"peers", "ETCDCTL_PEERS"}};
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        const char *text = or_variable(ctl, urfave_global_str(call, names[i][0]), names[i][1]);
+        const char *text = value_or_env(ctl, urfave_global_str(call, names[i][0]), names[i][1]);
         if (text[0] != 0) {
             return text;
         }
@@ -285,9 +287,9 @@ enum err ctl2__open_tls(struct ctl2 *ctl, const struct urfave_call *call, const 
                         struct errbuf *why)
 {
     const struct tls_options options = {
-        .cert_file = or_variable(ctl, urfave_global_str(call, "cert-file"), "ETCDCTL_CERT_FILE"),
-        .key_file = or_variable(ctl, urfave_global_str(call, "key-file"), "ETCDCTL_KEY_FILE"),
-        .ca_file = or_variable(ctl, urfave_global_str(call, "ca-file"), "ETCDCTL_CA_FILE"),
+        .cert_file = value_or_env(ctl, urfave_global_str(call, "cert-file"), "ETCDCTL_CERT_FILE"),
+        .key_file = value_or_env(ctl, urfave_global_str(call, "key-file"), "ETCDCTL_KEY_FILE"),
+        .ca_file = value_or_env(ctl, urfave_global_str(call, "ca-file"), "ETCDCTL_CA_FILE"),
     };
     bool is_wanted = options.cert_file[0] != 0 || options.key_file[0] != 0 ||
                      options.ca_file[0] != 0 || strncmp(url, "https:", 6) == 0;
@@ -328,7 +330,7 @@ int ctl2__prompt_password(struct ctl2 *ctl, const char *prompt, const char **out
         }
         *out = arena_strndup(&ctl->arena, text + start, end - start);
     } else {
-        code = ctl2__refuse(ctl, "Error reading password: %s", why.text);
+        code = ctl2__fail_plain(ctl, "Error reading password: %s", why.text);
     }
     buf_fini(&password);
     return code;
@@ -337,7 +339,7 @@ int ctl2__prompt_password(struct ctl2 *ctl, const char *prompt, const char **out
 static int read_user(struct ctl2 *ctl, const struct urfave_call *call,
                      struct client2_options *options)
 {
-    const char *user = or_variable(ctl, urfave_global_str(call, "username"), "ETCDCTL_USERNAME");
+    const char *user = value_or_env(ctl, urfave_global_str(call, "username"), "ETCDCTL_USERNAME");
     const char *colon = strchr(user, ':');
     options->username = user;
     if (user[0] == 0) {
@@ -353,7 +355,7 @@ static int read_user(struct ctl2 *ctl, const struct urfave_call *call,
 
 /* ---- the client ------------------------------------------------------------------------------ */
 
-static void trace(void *ctx, const char *method, const char *url, struct slice body)
+static void print_curl_command(void *ctx, const char *method, const char *url, struct slice body)
 {
     struct ctl2 *ctl = ctx;
     buf_printf(&ctl->err, "cURL Command: curl -X %s ", method);
@@ -383,7 +385,7 @@ void ctl2__show_endpoints(struct ctl2 *ctl)
     buf_printf(&ctl->err, "Cluster-Endpoints: %s\n", endpoint_list(ctl, ", "));
 }
 
-static bool is_same_set(struct ctl2 *ctl, const char *const *urls, size_t count)
+static bool equals_current_endpoints(struct ctl2 *ctl, const char *const *urls, size_t count)
 {
     size_t found = 0;
     for (size_t i = 0; i < count; i++) {
@@ -422,7 +424,7 @@ static int sync_endpoints(struct ctl2 *ctl, const struct urfave_call *call)
             urls[count++] = *url;
         }
     }
-    if (is_same_set(ctl, urls, count)) {
+    if (equals_current_endpoints(ctl, urls, count)) {
         return CTL2_OK;
     }
     if (client2_set_endpoints(ctl->client, urls, count, &why) == ERR_NOT_FOUND) {
@@ -433,8 +435,9 @@ static int sync_endpoints(struct ctl2 *ctl, const struct urfave_call *call)
             endpoint_list(ctl, ","));
         return ctl2__fail(ctl, CTL2_SERVER_ERROR, why.text);
     }
-    return open_tls_for(ctl, call, urls, count, &why) == ERR_OK ? CTL2_OK
-                                                                : ctl2__refuse(ctl, "%s", why.text);
+    return open_tls_for(ctl, call, urls, count, &why) == ERR_OK
+               ? CTL2_OK
+               : ctl2__fail_plain(ctl, "%s", why.text);
 }
 
 static FALLIBLE open_client(struct ctl2 *ctl, const struct urfave_call *call,
@@ -453,7 +456,7 @@ static FALLIBLE open_client(struct ctl2 *ctl, const struct urfave_call *call,
     options->connect_ns = MIN(total_ns, CONNECT_NS);
     options->head_ns = head_ns > 0 ? (uint64_t)head_ns : 0;
     options->response_max = RESPONSE_LEN_MAX;
-    options->trace = urfave_global_bool(call, "debug") ? trace : NULL;
+    options->trace = urfave_global_bool(call, "debug") ? print_curl_command : NULL;
     options->trace_ctx = ctl;
     ctl->client = client2_new(ctl->env, options);
     return client2_set_endpoints(ctl->client, urls, count, why);
@@ -469,7 +472,7 @@ int ctl2__open(struct ctl2 *ctl, const struct urfave_call *call, bool syncs)
         return code;
     }
     if (open_client(ctl, call, &options, &why) != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", why.text);
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
     if (syncs && !urfave_global_bool(call, "no-sync")) {
         if (is_debug) {

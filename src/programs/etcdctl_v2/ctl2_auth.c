@@ -19,15 +19,15 @@ static int auth_request(struct ctl2 *ctl, const struct urfave_call *call, const 
     }
     ctl2__request(ctl, call, &request, &response);
     if (response.err != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", response.why);
+        return ctl2__fail_plain(ctl, "%s", response.why);
     }
-    bool is_refused = response.status != 200 && response.status != 201;
-    if ((out != NULL || is_refused) && ctl2__read_json(ctl, &response, &json, &why) != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", why.text);
+    bool is_error = response.status != 200 && response.status != 201;
+    if ((out != NULL || is_error) && ctl2__read_json(ctl, &response, &json, &why) != ERR_OK) {
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
-    if (is_refused) {
+    if (is_error) {
         struct slice message = json_string_or(json_get(json, "message"), SLICE(""));
-        return ctl2__refuse(ctl, "%s", (const char *)message.data);
+        return ctl2__fail_plain(ctl, "%s", (const char *)message.data);
     }
     if (out != NULL) {
         *out = json;
@@ -44,10 +44,11 @@ static int open_client(struct ctl2 *ctl, const struct urfave_call *call)
     return code;
 }
 
-/* Opens the client for a command that takes exactly one name. Otherwise it prints `refusal`. */
-static int open_with_name(struct ctl2 *ctl, const struct urfave_call *call, const char *refusal)
+/* Opens the client for a command that takes exactly one name. Otherwise it prints `usage_error`. */
+static int open_with_name(struct ctl2 *ctl, const struct urfave_call *call, const char *usage_error)
 {
-    return urfave_narg(call) == 1 ? open_client(ctl, call) : ctl2__refuse(ctl, "%s", refusal);
+    return urfave_narg(call) == 1 ? open_client(ctl, call)
+                                  : ctl2__fail_plain(ctl, "%s", usage_error);
 }
 
 #define NO_USER "Please provide a username"
@@ -77,7 +78,7 @@ static int switch_auth(const struct urfave_call *call, const char *method, const
 {
     struct ctl2 *ctl = ctl2_of(call);
     if (urfave_narg(call) != 0) {
-        return ctl2__refuse(ctl, "No arguments accepted");
+        return ctl2__fail_plain(ctl, "No arguments accepted");
     }
     int code = open_client(ctl, call);
     code = code == CTL2_OK ? auth_request(ctl, call, method, "/v2/auth/enable", NULL, NULL) : code;
@@ -100,13 +101,13 @@ int ctl2__auth_disable_run(const struct urfave_call *call)
 /* ---- lists ----------------------------------------------------------------------------------- */
 
 /* Prints the names of /v2/auth/users or /v2/auth/roles. */
-static int list(const struct urfave_call *call, const char *path, const char *list_name,
-                const char *name)
+static int print_names(const struct urfave_call *call, const char *path, const char *list_name,
+                       const char *name)
 {
     struct ctl2 *ctl = ctl2_of(call);
     const struct json *json = NULL;
     if (urfave_narg(call) != 0) {
-        return ctl2__refuse(ctl, "No arguments accepted");
+        return ctl2__fail_plain(ctl, "No arguments accepted");
     }
     int code = open_client(ctl, call);
     code = code == CTL2_OK ? auth_request(ctl, call, "GET", path, NULL, &json) : code;
@@ -123,12 +124,12 @@ static int list(const struct urfave_call *call, const char *path, const char *li
 
 int ctl2__user_list_run(const struct urfave_call *call)
 {
-    return list(call, "/v2/auth/users", "users", "user");
+    return print_names(call, "/v2/auth/users", "users", "user");
 }
 
 int ctl2__role_list_run(const struct urfave_call *call)
 {
-    return list(call, "/v2/auth/roles", "roles", "role");
+    return print_names(call, "/v2/auth/roles", "roles", "role");
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
@@ -217,7 +218,7 @@ static int change_roles(const struct urfave_call *call, const char *change)
     const struct json *json = NULL;
     const char *const *roles = urfave_strs(call, "roles", &count);
     if (count == 0) {
-        return ctl2__refuse(ctl, "No roles specified; please use `--roles`");
+        return ctl2__fail_plain(ctl, "No roles specified; please use `--roles`");
     }
     int code = open_with_name(ctl, call, NO_USER);
     if (code == CTL2_OK) {
@@ -301,7 +302,7 @@ int ctl2__role_add_run(const struct urfave_call *call)
         .method = "GET", .path = role_path(ctl, name), .query = ""};
     ctl2__request(ctl, call, &current, &response);
     if (response.err == ERR_OK && response.status == 200) {
-        return ctl2__refuse(ctl, "Role %s already exists", name);
+        return ctl2__fail_plain(ctl, "Role %s already exists", name);
     }
     begin_role(&body, name);
     buf_append_byte(&body, '}');
@@ -326,9 +327,9 @@ int ctl2__role_remove_run(const struct urfave_call *call)
 }
 
 /* The paths that a role may "read" or "write"; NULL: none. */
-static const struct json *paths_of(const struct json *role, const char *right)
+static const struct json *paths_of(const struct json *role, const char *permission)
 {
-    const struct json *paths = json_get(json_get(json_get(role, "permissions"), "kv"), right);
+    const struct json *paths = json_get(json_get(json_get(role, "permissions"), "kv"), permission);
     return paths != NULL && paths->kind == JSON_ARRAY ? paths->children.first : NULL;
 }
 
@@ -379,15 +380,16 @@ static int read_permissions(struct ctl2 *ctl, const struct urfave_call *call, bo
     bool writes = urfave_bool(call, "write");
     bool does_both = urfave_bool(call, "readwrite");
     if (path[0] == 0) {
-        return ctl2__refuse(ctl, "No path specified; please use `--path`");
+        return ctl2__fail_plain(ctl, "No path specified; please use `--path`");
     }
     struct slice clean = http_path_clean(slice_str(path), &ctl->arena);
     if (!slice_eq_str(clean, path)) {
-        return ctl2__refuse(ctl, "Not canonical path; please use `--path=%.*s`", (int)clean.len,
-                            (const char *)clean.data);
+        return ctl2__fail_plain(ctl, "Not canonical path; please use `--path=%.*s`", (int)clean.len,
+                                (const char *)clean.data);
     }
     if (reads + writes + does_both != 1) {
-        return ctl2__refuse(ctl, "Please specify exactly one of --read, --write or --readwrite");
+        return ctl2__fail_plain(ctl,
+                                "Please specify exactly one of --read, --write or --readwrite");
     }
     *read_out = reads || does_both;
     *write_out = writes || does_both;

@@ -48,5 +48,5 @@ int ctl2__backup_run(const struct urfave_call *call)
     };
     enum err err = backup_run(&options, &why);
     log_core_free(&core);
-    return err == ERR_OK ? CTL2_OK : ctl2__refuse(ctl, "%s", why.text);
+    return err == ERR_OK ? CTL2_OK : ctl2__fail_plain(ctl, "%s", why.text);
 }

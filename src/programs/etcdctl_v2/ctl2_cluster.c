@@ -96,17 +96,17 @@ int ctl2__member_list_run(const struct urfave_call *call)
     struct json *leader = NULL;
     struct errbuf why;
     if (urfave_narg(call) != 0) {
-        return ctl2__refuse(ctl, "No arguments accepted");
+        return ctl2__fail_plain(ctl, "No arguments accepted");
     }
     int code = ctl2__open(ctl, call, true);
     if (code != CTL2_OK) {
         return code;
     }
     if (!ctl2__list_members(ctl, call, &members, NULL, &why)) {
-        return ctl2__refuse(ctl, "%s", why.text);
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
     if (!request_json(ctl, call, &request, 200, &response, &leader, &why)) {
-        return ctl2__refuse(ctl, "Failed to get leader:  %s", why.text);
+        return ctl2__fail_plain(ctl, "Failed to get leader:  %s", why.text);
     }
     for (size_t i = 0; i < members.count; i++) {
         const struct ctl2_member *member = &members.items[i];
@@ -144,14 +144,14 @@ static FALLIBLE set_peer_urls(struct ctl2 *ctl, const char *text, struct client2
 }
 
 /* Prints the message of an error response, {"message":"..."}, and returns the exit code. */
-static int refuse_message(struct ctl2 *ctl, const struct client2_response *response)
+static int fail_with_server_message(struct ctl2 *ctl, const struct client2_response *response)
 {
     struct json *json = NULL;
     struct errbuf why;
     if (ctl2__read_json(ctl, response, &json, &why) != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", why.text);
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
-    return ctl2__refuse(ctl, "%s", text_of(json, "message"));
+    return ctl2__fail_plain(ctl, "%s", text_of(json, "message"));
 }
 
 static void print_quoted(struct ctl2 *ctl, const char *name, const char *value)
@@ -162,8 +162,8 @@ static void print_quoted(struct ctl2 *ctl, const char *name, const char *value)
 }
 
 /* Prints the environment variables with which to start the new member. */
-static void print_start(struct ctl2 *ctl, const struct ctl2_members *members, const char *id,
-                        const char *name)
+static void print_start_variables(struct ctl2 *ctl, const struct ctl2_members *members,
+                                  const char *id, const char *name)
 {
     struct buf cluster = {0};
     for (size_t i = 0; i < members->count; i++) {
@@ -189,29 +189,29 @@ int ctl2__member_add_run(const struct urfave_call *call)
     struct json *json = NULL;
     struct errbuf why;
     if (urfave_narg(call) != 2) {
-        return ctl2__refuse(ctl, "Provide a name and a single member peerURL");
+        return ctl2__fail_plain(ctl, "Provide a name and a single member peerURL");
     }
     int code = ctl2__open(ctl, call, true);
     if (code != CTL2_OK) {
         return code;
     }
     if (set_peer_urls(ctl, urfave_arg(call, 1), &request, &why) != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", why.text);
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
     bool is_added = request_json(ctl, call, &request, 201, &response, &json, &why);
     if (response.err == ERR_OK && response.status == 409) {
-        return refuse_message(ctl, &response);
+        return fail_with_server_message(ctl, &response);
     }
     if (!is_added) {
-        return ctl2__refuse(ctl, "%s", why.text);
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
     const char *name = urfave_arg(call, 0);
     const char *id = text_of(json, "id");
     buf_printf(&ctl->out, "Added member named %s with ID %s to cluster\n", name, id);
     if (!ctl2__list_members(ctl, call, &members, NULL, &why)) {
-        return ctl2__refuse(ctl, "%s", why.text);
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
-    print_start(ctl, &members, id, name);
+    print_start_variables(ctl, &members, id, name);
     return CTL2_OK;
 }
 
@@ -244,7 +244,7 @@ int ctl2__member_remove_run(const struct urfave_call *call)
     struct ctl2_members members;
     struct errbuf why;
     if (urfave_narg(call) != 1) {
-        return ctl2__refuse(ctl, "Provide a single member ID");
+        return ctl2__fail_plain(ctl, "Provide a single member ID");
     }
     int code = ctl2__open(ctl, call, true);
     if (code != CTL2_OK) {
@@ -252,19 +252,20 @@ int ctl2__member_remove_run(const struct urfave_call *call)
     }
     const char *id = urfave_arg(call, 0);
     if (!ctl2__list_members(ctl, call, &members, NULL, &why)) {
-        return ctl2__refuse(ctl, "Error while verifying ID against known members: %s", why.text);
+        return ctl2__fail_plain(ctl, "Error while verifying ID against known members: %s",
+                                why.text);
     }
     if (!knows_member(ctl, &members, id)) {
-        return ctl2__refuse(ctl, "Couldn't find a member in the cluster with an ID of %s.", id);
+        return ctl2__fail_plain(ctl, "Couldn't find a member in the cluster with an ID of %s.", id);
     }
     request.path = ctl2__path(ctl, MEMBERS, id);
     ctl2__request(ctl, call, &request, &response);
     if (response.err != ERR_OK) {
-        return ctl2__refuse(ctl, "Received an error trying to remove member %s: %s", id,
-                            response.why);
+        return ctl2__fail_plain(ctl, "Received an error trying to remove member %s: %s", id,
+                                response.why);
     }
     if (response.status != 204 && response.status != 410) {
-        return ctl2__refuse(
+        return ctl2__fail_plain(
             ctl, "Received an error trying to remove member %s: unexpected status code %u", id,
             response.status);
     }
@@ -279,8 +280,8 @@ int ctl2__member_update_run(const struct urfave_call *call)
     struct client2_response response;
     struct errbuf why;
     if (urfave_narg(call) != 2) {
-        return ctl2__refuse(ctl, "Provide an ID and a list of comma separated peerURL (0xabcd "
-                                 "http://example.com,http://example1.com)");
+        return ctl2__fail_plain(ctl, "Provide an ID and a list of comma separated peerURL (0xabcd "
+                                     "http://example.com,http://example1.com)");
     }
     int code = ctl2__open(ctl, call, true);
     if (code != CTL2_OK) {
@@ -288,17 +289,17 @@ int ctl2__member_update_run(const struct urfave_call *call)
     }
     request.path = ctl2__path(ctl, MEMBERS, urfave_arg(call, 0));
     if (set_peer_urls(ctl, urfave_arg(call, 1), &request, &why) != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", why.text);
+        return ctl2__fail_plain(ctl, "%s", why.text);
     }
     ctl2__request(ctl, call, &request, &response);
     if (response.err != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", response.why);
+        return ctl2__fail_plain(ctl, "%s", response.why);
     }
     if (response.status == 404 || response.status == 409) {
-        return refuse_message(ctl, &response);
+        return fail_with_server_message(ctl, &response);
     }
     if (response.status != 204) {
-        return ctl2__refuse(ctl, "unexpected status code %u", response.status);
+        return ctl2__fail_plain(ctl, "unexpected status code %u", response.status);
     }
     buf_printf(&ctl->out, "Updated member with ID %s in cluster\n", urfave_arg(call, 0));
     return CTL2_OK;
@@ -306,14 +307,14 @@ int ctl2__member_update_run(const struct urfave_call *call)
 
 /* ---- cluster-health -------------------------------------------------------------------------- */
 
-#define HEALTH_MAX ((size_t)64 * 1024)
+#define HEALTH_RESPONSE_MAX ((size_t)64 * 1024)
 #define HEALTH_PAUSE_NS (10 * NS_PER_SEC)
 
 struct health_check {
     struct ctl2 *ctl;
     struct errbuf why; /* "": the member has responded */
     bool is_healthy;
-    bool is_over;
+    bool is_done;
 };
 
 static void on_health(struct http_fetch *, const struct http_fetch_response *response, void *ctx)
@@ -321,7 +322,7 @@ static void on_health(struct http_fetch *, const struct http_fetch_response *res
     struct health_check *health_check = ctx;
     struct ctl2 *ctl = health_check->ctl;
     struct json *json = NULL;
-    health_check->is_over = true;
+    health_check->is_done = true;
     if (response->err != ERR_OK) {
         errf(&health_check->why, response->err, "%s", response->why);
         return;
@@ -342,7 +343,7 @@ static void request_health(struct ctl2 *ctl, const struct urfave_call *call, con
         .url = url,
         .method = "GET",
         .target = "/health",
-        .response_max = HEALTH_MAX,
+        .response_max = HEALTH_RESPONSE_MAX,
         .total_ns = ctl2__total_timeout_ns(call),
         .done = on_health,
         .ctx = out,
@@ -352,8 +353,8 @@ static void request_health(struct ctl2 *ctl, const struct urfave_call *call, con
         return;
     }
     struct http_fetch *fetch = http_fetch_start(ctl->http, &options);
-    ctl2__wait(ctl, &out->is_over);
-    if (!out->is_over) {
+    ctl2__wait(ctl, &out->is_done);
+    if (!out->is_done) {
         http_fetch_cancel(&fetch);
     }
 }

@@ -58,7 +58,7 @@ static void print_names(struct ctl2 *ctl, const struct keys2_node *node, bool ma
 {
     print_line(ctl, "", node->key);
     if (node->is_dir && marks_dirs) {
-        ctl->out.len--;
+        ctl->out.len--; /* remove the newline */
         buf_append_str(&ctl->out, "/\n");
     }
     for (size_t i = 0; i < node->node_count; i++) {
@@ -135,13 +135,13 @@ static int read_value(struct ctl2 *ctl, const struct urfave_call *call, struct s
     return out->len > 0 ? CTL2_OK : ctl2__fail(ctl, CTL2_BAD_ARGS, "value required");
 }
 
-/* Sends the request and prints its event. With `hides_dirs`, the simple output format prints nothing. */
+/* Sends the request and prints its event. With `is_dir_command`, the simple output format prints nothing. */
 static int request_and_print(struct ctl2 *ctl, const struct urfave_call *call,
-                             const struct client2_request *request, bool hides_dirs)
+                             const struct client2_request *request, bool is_dir_command)
 {
     struct keys2_event event;
     int code = ctl2__request_keys(ctl, call, request, &event);
-    if (code == CTL2_OK && !(hides_dirs && is_simple(call))) {
+    if (code == CTL2_OK && !(is_dir_command && is_simple(call))) {
         ctl2__print_event(ctl, call, &event);
     }
     return code;
@@ -169,8 +169,8 @@ int ctl2__get_run(const struct urfave_call *call)
         return code;
     }
     if (event.node->is_dir) {
-        return ctl2__refuse(ctl, "%.*s: is a directory", (int)event.node->key.len,
-                            (const char *)event.node->key.data);
+        return ctl2__fail_plain(ctl, "%.*s: is a directory", (int)event.node->key.len,
+                                (const char *)event.node->key.data);
     }
     ctl2__print_event(ctl, call, &event);
     return CTL2_OK;

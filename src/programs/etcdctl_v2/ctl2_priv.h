@@ -26,9 +26,9 @@ struct ctl2 {
     struct http_client *http;
     struct tls *tls;
     struct client2 *client;
-    struct buf body; /* of the last response */
-    bool has_signal; /* ctl2__catch_signals() has installed the handler */
-    int signum;      /* the signal received; 0: none */
+    struct buf body;         /* of the last response */
+    bool has_signal_handler; /* ctl2__catch_signals() has installed the handler */
+    int signum;              /* the signal received; 0: none */
 };
 
 static inline struct ctl2 *ctl2_of(const struct urfave_call *call)
@@ -41,7 +41,8 @@ static inline struct ctl2 *ctl2_of(const struct urfave_call *call)
 /* Writes the buffered output, standard output first. */
 void ctl2__flush(struct ctl2 *ctl);
 /* Prints an error message without a prefix, as most commands do, and returns CTL2_BAD_ARGS. */
-__attribute__((format(printf, 2, 3))) int ctl2__refuse(struct ctl2 *ctl, const char *format, ...);
+__attribute__((format(printf, 2, 3))) int ctl2__fail_plain(struct ctl2 *ctl, const char *format,
+                                                           ...);
 /* Prints "Error: <message>", and returns `code`. */
 int ctl2__fail(struct ctl2 *ctl, int code, const char *message);
 /* Like ctl2__fail(), for a failed request. It adds a line for each endpoint. */

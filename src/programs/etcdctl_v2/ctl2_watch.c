@@ -35,14 +35,14 @@ int ctl2__watch_run(const struct urfave_call *call)
         code = ctl2__fail(ctl, CTL2_BAD_ARGS, "key required");
     }
     ctl2__catch_signals(ctl);
-    bool is_over = code != CTL2_OK;
-    while (!is_over) {
+    bool is_done = code != CTL2_OK;
+    while (!is_done) {
         /* A watch may run for years, so each event gets its own arena. */
-        struct arena kept = ctl->arena;
+        struct arena run_arena = ctl->arena;
         arena_init(&ctl->arena);
         code = next_event(ctl, call, urfave_arg(call, 0), &index, &event);
-        is_over = code != CTL2_OK || ctl->signum != 0;
-        if (!is_over && !event.node->is_dir) {
+        is_done = code != CTL2_OK || ctl->signum != 0;
+        if (!is_done && !event.node->is_dir) {
             if (urfave_bool(call, "recursive")) {
                 buf_printf(&ctl->out, "[%.*s] ", (int)event.action.len,
                            (const char *)event.action.data);
@@ -50,11 +50,11 @@ int ctl2__watch_run(const struct urfave_call *call)
                 buf_append_byte(&ctl->out, '\n');
             }
             ctl2__print_event(ctl, call, &event);
-            is_over = !urfave_bool(call, "forever");
+            is_done = !urfave_bool(call, "forever");
         }
         ctl2__flush(ctl);
         arena_fini(&ctl->arena);
-        ctl->arena = kept;
+        ctl->arena = run_arena;
     }
     return code;
 }
@@ -84,14 +84,14 @@ static int run_program(struct ctl2 *ctl, const char *const *argv, const struct k
     struct errbuf why;
     ctl2__flush(ctl);
     if (ctl->terminal->run == NULL) {
-        return ctl2__refuse(ctl, "this build cannot execute external commands");
+        return ctl2__fail_plain(ctl, "this build cannot execute external commands");
     }
     const char **environment = environment_join(ctl->environment, variables);
     const struct terminal_process process = {
         .argv = argv, .environment = environment, .done = on_exit_of_program};
     enum err err = ctl->terminal->run(ctl->terminal->ctx, ctl->env, &process, &why);
     mem_free((void *)environment);
-    return err == ERR_OK ? CTL2_OK : ctl2__refuse(ctl, "%s", why.text);
+    return err == ERR_OK ? CTL2_OK : ctl2__fail_plain(ctl, "%s", why.text);
 }
 
 /* Returns the program's argv. The arguments are "key -- program...", or "key program..." if the flag parser has
@@ -123,7 +123,7 @@ int ctl2__exec_watch_run(const struct urfave_call *call)
     const char *const *argv = split_args(ctl, call);
     ctl2__catch_signals(ctl);
     while (code == CTL2_OK && ctl->signum == 0) {
-        struct arena kept = ctl->arena;
+        struct arena run_arena = ctl->arena;
         arena_init(&ctl->arena);
         code = next_event(ctl, call, urfave_arg(call, 0), &index, &event);
         if (code != CTL2_OK || ctl->signum != 0) {
@@ -136,7 +136,7 @@ int ctl2__exec_watch_run(const struct urfave_call *call)
         }
         ctl2__flush(ctl);
         arena_fini(&ctl->arena);
-        ctl->arena = kept;
+        ctl->arena = run_arena;
     }
     return code;
 }

@@ -11,22 +11,22 @@ static const struct pflag_spec defrag_flags[] = {
     {"data-dir", 0, PFLAG_STRING, "", "data directory of a stopped member (required)", NULL},
 };
 
-struct copying {
+struct defrag_progress {
     struct progress bar;
     /* Path of the copy; NULL once it is registered for deletion on a signal. */
-    const char *temporary;
+    const char *unregistered_path;
 };
 
-/* The first progress report shows that the database is locked. Until then, the temporary file could belong to another
- * process, and must not be deleted on a signal. */
-static void on_copied(void *ctx, uint64_t done, uint64_t total)
+/* Shows the progress. The first call also registers the temporary file for deletion on a signal. That is safe only
+ * now that the database is locked: earlier, the file could belong to another process. */
+static void on_progress(void *ctx, uint64_t done, uint64_t total)
 {
-    struct copying *copying = ctx;
-    if (copying->temporary != NULL) {
-        posix_unlink_on_signal(copying->temporary);
-        copying->temporary = NULL;
+    struct defrag_progress *defrag_progress = ctx;
+    if (defrag_progress->unregistered_path != NULL) {
+        posix_unlink_on_signal(defrag_progress->unregistered_path);
+        defrag_progress->unregistered_path = NULL;
     }
-    utl__show_progress(&copying->bar, done, total);
+    utl__show_progress(&defrag_progress->bar, done, total);
 }
 
 static int defrag(struct ctl *ctl, const struct command_call *call)
@@ -37,16 +37,17 @@ static int defrag(struct ctl *ctl, const struct command_call *call)
     uint64_t after = 0;
     mono_ns began = env_now_mono(ctl->env);
     const char *path = arena_printf(&ctl->arena, "%s/member/snap/db", data_dir);
-    struct copying copying = {.bar = {.ctl = ctl},
-                              .temporary = arena_printf(&ctl->arena, "%s.tmp.defrag", path)};
-    const struct bolt_progress progress = {.show = on_copied, .ctx = &copying};
+    struct defrag_progress defrag_progress = {
+        .bar = {.ctl = ctl}, .unregistered_path = arena_printf(&ctl->arena, "%s.tmp.defrag", path)};
+    const struct bolt_progress progress = {.show = on_progress, .ctx = &defrag_progress};
     struct utl_lock lock = utl__lock(ctl, call, path);
     enum err err = ERR_OK;
+    /* While another process has the database locked, retry until --timeout. */
     do {
         err = bolt_sync_defrag(ctl->env->disk, path, &progress, &before, &after, &why);
     } while (utl__lock_is_awaited(&lock, err, &why));
     posix_unlink_on_signal(NULL);
-    progress_end(&copying.bar);
+    progress_end(&defrag_progress.bar);
     if (err == ERR_LOCKED) {
         errf(&why, err, "%s is in use; stop the server, or defragment it with etcdctl", path);
     }

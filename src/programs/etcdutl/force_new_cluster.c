@@ -1,4 +1,5 @@
-/* The command `etcdutl force-new-cluster`. */
+/* `etcdutl force-new-cluster` applies a stopped member's WAL to a copy of its database, restores that copy as a
+ * single-member cluster, and swaps it with the old data. recovery.h has these steps. */
 #include "programs/etcdutl/recovery.h"
 
 #include "offline/incomplete.h"
@@ -55,6 +56,7 @@ static int replace_member(struct recovery *recovery, const struct member *self)
     if (code != CTL_OK) {
         return code;
     }
+    /* Carry over the old member's record of this host's address. */
     if (data_swap_keep_address(swap, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
@@ -76,7 +78,7 @@ static int replace_member(struct recovery *recovery, const struct member *self)
     return CTL_OK;
 }
 
-static int force_member(struct recovery *recovery)
+static int plan_and_replace(struct recovery *recovery)
 {
     struct ctl *ctl = recovery->ctl;
     const struct member_replay *local = &recovery->local;
@@ -92,7 +94,7 @@ static int force_member(struct recovery *recovery)
                          "`etcdutl backup`; use `etcdutl recover`, which takes its name and URLs "
                          "from its settings");
     }
-    recovery_report_doubts(recovery);
+    recovery_report_local_warnings(recovery);
     print_plan(ctl, local, self);
     if (pflag_bool(recovery->flags, "dry-run")) {
         buf_append_str(&ctl->out, "This was a dry run.\n");
@@ -118,7 +120,8 @@ static int force_command_run(const struct command_call *call)
     outcome_report_prose(ctl);
     int code = utl__setup(ctl, call);
     code = code == CTL_OK ? recovery_open(&recovery, call, arguments) : code;
-    /* A mistyped directory is not created. */
+    /* Require the database and the WAL, so that a mistyped directory is not created. They may be missing if an
+     * interrupted run has marked the directory as incomplete; recovery_open_data() then puts them back. */
     if (code == CTL_OK && !incomplete_is_marked(ctl->env->disk, data_dir) &&
         (disk_stat(ctl->env->disk, config_backend_path(recovery.host.config), &info, &why) !=
              ERR_OK ||
@@ -126,7 +129,7 @@ static int force_command_run(const struct command_call *call)
         code = ctl__fail(ctl, CTL_ERROR, "%s; check --data-dir and --wal-dir", why.text);
     }
     code = code == CTL_OK ? recovery_open_data(&recovery) : code;
-    code = code == CTL_OK ? force_member(&recovery) : code;
+    code = code == CTL_OK ? plan_and_replace(&recovery) : code;
     recovery_close(&recovery);
     return code;
 }

@@ -19,18 +19,20 @@ static const struct advice_hint hints[] = {
      "etcdctl."},
 };
 
+/* Suggests etcdctl for an unknown command that belongs to it. Returns true if it has appended advice. */
 static bool explain_word(const struct command_path *path, const char *word, struct buf *out)
 {
-    bool is_online = path->depth == 1 &&
-                     value_is_among(word, "get put del txn watch compact compaction lease member "
-                                          "endpoint alarm move-leader auth user role check");
-    if (is_online) {
+    bool needs_server =
+        path->depth == 1 &&
+        value_is_among(word, "get put del txn watch compact compaction lease member "
+                             "endpoint alarm move-leader auth user role check");
+    if (needs_server) {
         buf_printf(out, "That command needs a running server. Did you mean 'etcdctl %s'?\n", word);
     }
-    return is_online;
+    return needs_server;
 }
 
-static bool explain_failure(const struct command_call *, int code, struct buf *)
+static bool is_usage_error(const struct command_call *, int code, struct buf *)
 {
     return code == CTL_BAD_ARGS || code == CTL_BAD_FEATURE;
 }
@@ -39,5 +41,5 @@ const struct advisor utl__advisor = {
     .hints = hints,
     .hint_count = ARRAY_LEN(hints),
     .explain_word = explain_word,
-    .explain_failure = explain_failure,
+    .explain_failure = is_usage_error,
 };

@@ -28,9 +28,9 @@ static const char migrate_long[] =
 #define META SLICE("meta")
 #define STORAGE_VERSION SLICE("storageVersion")
 
-static const struct version version_first = {3, 5};  /* the oldest that can be migrated */
-static const struct version version_marked = {3, 6}; /* the first with meta/storageVersion */
-static const struct version version_last = {3, 7};
+static const struct version version_oldest = {3, 5};   /* the oldest that can be migrated */
+static const struct version version_with_row = {3, 6}; /* the first with meta/storageVersion */
+static const struct version version_newest = {3, 7};
 
 struct migration {
     struct ctl *ctl;
@@ -69,7 +69,7 @@ static FALLIBLE read_target(const char *text, struct version *out, struct errbuf
     if (!read_number(major, &out->major, why) || !read_number(minor, &out->minor, why)) {
         return ERR_INVALID;
     }
-    return version_cmp(*out, version_first) >= 0
+    return version_cmp(*out, version_oldest) >= 0
                ? ERR_OK
                : errf(why, ERR_INVALID, "target version \"%u.%u\" not supported. Minimal \"3.5\"",
                       out->major, out->minor);
@@ -89,14 +89,14 @@ static struct version entry_version(struct arena *arena, const struct raft_entry
                          NULL) == ERR_OK &&
         request->downgrade_version_test != NULL &&
         (version_read_short(slice_str(request->downgrade_version_test->ver), &version) != ERR_OK ||
-         version_cmp(version, version_marked) < 0)) {
-        version = version_marked;
+         version_cmp(version, version_with_row) < 0)) {
+        version = version_with_row;
     }
     return version;
 }
 
 /* Checks that the target version can read all WAL entries after the last snapshot. */
-static FALLIBLE check_log(struct migration *migration, struct errbuf *why)
+static FALLIBLE check_wal(struct migration *migration, struct errbuf *why)
 {
     struct disk *disk = migration->ctl->env->disk;
     const char *dir = arena_printf(&migration->ctl->arena, "%s/member/wal", migration->data_dir);
@@ -137,7 +137,7 @@ static FALLIBLE current_version(const struct migration *migration, struct versio
         version_read(row, out) == ERR_OK) {
         return ERR_OK;
     }
-    *out = version_first;
+    *out = version_oldest;
     return bolt_get(migration->meta, SLICE("term"), &row) == ERR_OK
                ? ERR_OK
                : errf(
@@ -147,29 +147,31 @@ static FALLIBLE current_version(const struct migration *migration, struct versio
 }
 
 /* Checks that the database can be migrated from `current` to the target. The messages are upstream's. */
-static FALLIBLE plan(struct migration *migration, struct version current, struct errbuf *why)
+static FALLIBLE check_migration(struct migration *migration, struct version current,
+                                struct errbuf *why)
 {
     struct version target = migration->target;
     /* The first version on the migration path that this program does not support. */
-    uint32_t unknown = current.minor > version_last.minor ? current.minor : version_last.minor + 1;
+    uint32_t unsupported_minor =
+        current.minor > version_newest.minor ? current.minor : version_newest.minor + 1;
     if (current.major != target.major) {
         return errf(
             why, ERR_INVALID,
             "cannot create migration plan: changing major storage version is not supported");
     }
-    if (current.minor > version_last.minor || target.minor > version_last.minor) {
+    if (current.minor > version_newest.minor || target.minor > version_newest.minor) {
         return errf(why, ERR_INVALID,
                     "cannot create migration plan: version \"%u.%u.0\" is not supported",
-                    current.major, unknown);
+                    current.major, unsupported_minor);
     }
-    return version_cmp(target, current) < 0 ? check_log(migration, why) : ERR_OK;
+    return version_cmp(target, current) < 0 ? check_wal(migration, why) : ERR_OK;
 }
 
-static FALLIBLE mark(struct migration *migration, struct errbuf *why)
+static FALLIBLE write_storage_version(struct migration *migration, struct errbuf *why)
 {
     char text[VERSION_TEXT];
     enum err err = ERR_OK;
-    if (version_cmp(migration->target, version_marked) < 0) {
+    if (version_cmp(migration->target, version_with_row) < 0) {
         err = bolt_delete(migration->meta, STORAGE_VERSION);
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     } else {
@@ -196,18 +198,18 @@ static FALLIBLE migrate(struct migration *migration, bool is_forced, struct errb
         LOG_INFO(log, "storage version up-to-date", log_str("storage-version", major_minor));
         return ERR_OK;
     }
-    enum err err = plan(migration, current, why);
+    enum err err = check_migration(migration, current, why);
     if (err != ERR_OK && !is_forced) {
         return err;
     }
     if (err != ERR_OK) {
         LOG_WARN(log, "normal migrate failed, trying with force", log_str("error", why->text));
     }
-    TRY(mark(migration, why));
+    TRY(write_storage_version(migration, why));
     TRY(bolt_commit(&migration->tx, why));
     if (err == ERR_OK) {
         LOG_INFO(log, "updated storage version", log_str("new-storage-version", text));
-    } else if (version_cmp(migration->target, version_marked) < 0) {
+    } else if (version_cmp(migration->target, version_with_row) < 0) {
         LOG_WARN(log, "forcefully cleared storage version");
     } else {
         LOG_WARN(log, "forcefully set storage version", log_str("storage-version", major_minor));
@@ -242,6 +244,7 @@ static int migrate_run(const struct command_call *call)
     struct utl_lock lock = utl__lock(ctl, call, path);
     enum err err = disk_stat(ctl->env->disk, path, &info, &why);
     if (err == ERR_OK) {
+        /* While another process has the database locked, retry until --timeout. */
         do {
             err = bolt_open(ctl->env->disk, path, &options, &db, &why);
         } while (utl__lock_is_awaited(&lock, err, &why));

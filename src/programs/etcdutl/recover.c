@@ -36,20 +36,20 @@ static const struct pflag_spec recover_flags[] = {
 
 static int check_flags(struct ctl *ctl, const struct pflag_set *flags)
 {
-    static const char *const of_backup[] = {"timeline", "to-revision", "to-time", "skip-hash-check",
-                                            "accept-older-users"};
-    static const char *const of_first_host[] = {"backup", "lost", "accept-partial"};
-    for (size_t i = 0; i < ARRAY_LEN(of_backup); i++) {
-        if (pflag_changed(flags, of_backup[i]) && !pflag_changed(flags, "backup")) {
-            return ctl__fail(ctl, CTL_BAD_ARGS, "--%s needs --backup", of_backup[i]);
+    static const char *const needs_backup[] = {"timeline", "to-revision", "to-time",
+                                               "skip-hash-check", "accept-older-users"};
+    static const char *const excludes_join[] = {"backup", "lost", "accept-partial"};
+    for (size_t i = 0; i < ARRAY_LEN(needs_backup); i++) {
+        if (pflag_changed(flags, needs_backup[i]) && !pflag_changed(flags, "backup")) {
+            return ctl__fail(ctl, CTL_BAD_ARGS, "--%s needs --backup", needs_backup[i]);
         }
     }
-    for (size_t i = 0; i < ARRAY_LEN(of_first_host); i++) {
-        if (pflag_changed(flags, of_first_host[i]) && pflag_bool(flags, "join")) {
+    for (size_t i = 0; i < ARRAY_LEN(excludes_join); i++) {
+        if (pflag_changed(flags, excludes_join[i]) && pflag_bool(flags, "join")) {
             return ctl__fail(ctl, CTL_BAD_ARGS,
                              "--%s is for the host that starts the new cluster, and --join for the "
                              "others",
-                             of_first_host[i]);
+                             excludes_join[i]);
         }
     }
     if (pflag_changed(flags, "to-revision") &&
@@ -84,6 +84,7 @@ static int open_settings(struct recovery *recovery, const struct command_call *c
     return recovery_open(recovery, call, arguments);
 }
 
+/* Opens and locks this host's data directory, and runs one of the command's two forms. */
 static int recover_host(struct recovery *recovery)
 {
     struct ctl *ctl = recovery->ctl;
@@ -110,8 +111,9 @@ static int recover_host(struct recovery *recovery)
     if (err != ERR_OK && err != ERR_LOCKED) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
-    const char *running = err == ERR_LOCKED ? why.text : NULL;
-    return joins ? recover_join(recovery, running) : recover_cluster(recovery, running);
+    /* A running member is not an error yet, because --dry-run works despite it. */
+    const char *running_error = err == ERR_LOCKED ? why.text : NULL;
+    return joins ? recover_join(recovery, running_error) : recover_cluster(recovery, running_error);
 }
 
 static int recover_run(const struct command_call *call)

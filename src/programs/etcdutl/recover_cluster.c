@@ -1,7 +1,12 @@
-/* `etcdutl recover` on the host that starts the new cluster: the comparison, the refusals and the restore.
+/* `etcdutl recover` on the host that starts the new cluster. run_plan() has the steps:
  *
- * To avoid a second cluster, the restore has three conditions: the members that respond are too few for a quorum,
- * none of them has a leader, and the operator has named each of the others in --lost. */
+ * 1. Print the revision of each source: this host's data, the backup and the other members (peers). Only the first
+ *    two can be restored, and recover_sources.c has chosen one.
+ * 2. Refuse if a second cluster could result: the members that respond must be too few for a quorum, and none of
+ *    them may have a leader.
+ * 3. Print what the choice loses. The operator must name each unresponsive member in --lost, and each source that
+ *    may be newer in --ignore.
+ * 4. Ask for a confirmation, and restore. */
 #include "programs/etcdutl/recover_sources.h"
 
 #include "cli/command_repeat.h"
@@ -18,14 +23,16 @@ struct plan {
     struct recover_sources sources;
     struct recovery_peers peers;
     /* Comma-separated labels, for messages. */
-    const char *silent; /* the unresponsive members, which --lost has to name */
-    const char *newer;  /* sources that may be newer than the chosen one, and are not ignored */
-    const char *passed; /* `newer`, and the sources that --ignore names */
-    bool lacks_lost;    /* --lost omits a silent member. */
-    int64_t highest;    /* the highest revision of any source */
+    const char *unresponsive; /* the unresponsive members, which --lost has to name */
+    /* sources that may be newer than the chosen one, and are not ignored */
+    const char *unaccepted_newer;
+    /* what --ignore has to name: `unaccepted_newer`, and the sources that it names already */
+    const char *to_ignore;
+    bool is_lost_flag_incomplete; /* --lost omits an unresponsive member. */
+    int64_t highest_revision;     /* the highest revision of any source */
 };
 
-static const char *add_label(struct plan *plan, const char *list, const char *label)
+static const char *append_label(struct plan *plan, const char *list, const char *label)
 {
     return arena_printf(&plan->ctl->arena, "%s%s%s", list, list[0] == 0 ? "" : ",", label);
 }
@@ -35,13 +42,13 @@ static const char *label_of(struct plan *plan, const struct recovery_peer *peer)
     return recovery_label(plan->recovery, peer->name, peer->id);
 }
 
-static bool is_called(struct plan *plan, const struct recovery_peer *peer, const char *word)
+static bool has_name_or_id(struct plan *plan, const struct recovery_peer *peer, const char *word)
 {
     return strcmp(word, label_of(plan, peer)) == 0 ||
            strcmp(word, recovery_label(plan->recovery, "", peer->id)) == 0;
 }
 
-static bool is_named(struct plan *plan, const char *flag, const struct recovery_peer *peer)
+static bool is_in_flag(struct plan *plan, const char *flag, const struct recovery_peer *peer)
 {
     return recovery_flag_has(plan->recovery, flag, label_of(plan, peer)) ||
            recovery_flag_has(plan->recovery, flag, recovery_label(plan->recovery, "", peer->id));
@@ -102,20 +109,22 @@ static void print_comparison(struct plan *plan)
     }
 }
 
-static void note_source(struct plan *plan, const struct recover_source *source, bool is_newer)
+/* Adds a source to the plan's highest revision and lists. If it may be newer than the chosen one, prints what would
+ * be lost. */
+static void assess_source(struct plan *plan, const struct recover_source *source, bool is_newer)
 {
-    plan->highest = MAX(source->revision, plan->highest);
+    plan->highest_revision = MAX(source->revision, plan->highest_revision);
     if (source->is_ignored || is_newer) {
-        plan->passed = add_label(plan, plan->passed, source->label);
+        plan->to_ignore = append_label(plan, plan->to_ignore, source->label);
     }
     if (!is_newer) {
         return;
     }
     if (!source->is_ignored) {
-        plan->newer = add_label(plan, plan->newer, source->label);
+        plan->unaccepted_newer = append_label(plan, plan->unaccepted_newer, source->label);
     }
     int64_t lead = source->committed - plan->sources.chosen->committed;
-    if (source->is_of_other_history) {
+    if (source->may_be_other_cluster) {
         buf_printf(&plan->ctl->out,
                    "The data of %s belongs to another cluster, so the revisions do not show "
                    "which is newer.\n",
@@ -128,23 +137,25 @@ static void note_source(struct plan *plan, const struct recover_source *source, 
     }
 }
 
-static void note_peer(struct plan *plan, const struct recovery_peer *peer)
+/* Assesses a responding peer as a source. Lists any other as unresponsive, unless it is a replica and so can never
+ * vote. */
+static void assess_peer(struct plan *plan, const struct recovery_peer *peer)
 {
     if (peer->error == NULL) {
         const struct recover_source source = {.label = label_of(plan, peer),
                                               .exists = true,
-                                              .is_ignored = is_named(plan, "ignore", peer),
+                                              .is_ignored = is_in_flag(plan, "ignore", peer),
                                               .revision = peer->revision,
                                               .committed = peer->revision};
-        note_source(plan, &source, recover_source_is_newer(&source, plan->sources.chosen));
+        assess_source(plan, &source, recover_source_is_newer(&source, plan->sources.chosen));
     } else if (!peer->is_replica) {
-        plan->silent = add_label(plan, plan->silent, label_of(plan, peer));
-        plan->lacks_lost |= !is_named(plan, "lost", peer);
+        plan->unresponsive = append_label(plan, plan->unresponsive, label_of(plan, peer));
+        plan->is_lost_flag_incomplete |= !is_in_flag(plan, "lost", peer);
     }
 }
 
-/* Prints what the choice loses, and finds what the operator has to accept. */
-static void print_choice(struct plan *plan)
+/* Step 3: prints what the choice loses, and fills the plan's lists of what the operator has to accept. */
+static void assess_and_print_choice(struct plan *plan)
 {
     const struct recover_source *local = &plan->sources.local;
     const struct recover_source *backup = &plan->sources.backup;
@@ -155,15 +166,15 @@ static void print_choice(struct plan *plan)
                ".\n",
                chosen == local ? "this host's data" : "the backup", chosen->revision);
     /* Local data that cannot be restored counts as newer, because its WAL may hold any later write. */
-    note_source(plan, local,
-                chosen != local && (local->error != NULL || local->is_of_other_history ||
-                                    recover_source_is_newer(local, chosen)));
-    note_source(plan, backup,
-                chosen != backup &&
-                    (backup->is_of_other_history || recover_source_is_newer(backup, chosen)));
+    assess_source(plan, local,
+                  chosen != local && (local->error != NULL || local->may_be_other_cluster ||
+                                      recover_source_is_newer(local, chosen)));
+    assess_source(plan, backup,
+                  chosen != backup &&
+                      (backup->may_be_other_cluster || recover_source_is_newer(backup, chosen)));
     for (size_t i = 0; i < plan->peers.count; i++) {
         if (!plan->peers.items[i].is_own) {
-            note_peer(plan, &plan->peers.items[i]);
+            assess_peer(plan, &plan->peers.items[i]);
         }
     }
     if (chosen == backup && (local->has_v2_keys || backup->has_v2_keys)) {
@@ -180,17 +191,18 @@ static void add_json_fields(struct plan *plan)
     const struct recover_source *chosen = plan->sources.chosen;
     json_append_string(outcome_field(plan->ctl, "source"), slice_str(chosen->label));
     outcome_count(plan->ctl, "source_revision", (uint64_t)chosen->revision);
-    json_append_string(outcome_field(plan->ctl, "silent"), slice_str(plan->silent));
+    json_append_string(outcome_field(plan->ctl, "silent"), slice_str(plan->unresponsive));
 }
 
 /* ---- refusals -------------------------------------------------------------------------------- */
 
-static int check_none_serves(struct plan *plan)
+/* Step 2: fails if the old cluster, or one that another host has recovered, has a quorum or a leader. */
+static int check_no_quorum(struct plan *plan)
 {
     const char *url = NULL;
     for (size_t i = 0; i < plan->peers.count; i++) {
         const struct recovery_peer *peer = &plan->peers.items[i];
-        if (peer->has_quorum && !recover_share_member(peer->members, plan->sources.members)) {
+        if (peer->has_quorum && !recover_have_common_member(peer->members, plan->sources.members)) {
             return ctl__fail(plan->ctl, CTL_ERROR,
                              "another host has already recovered: %s serves cluster %" PRIx64
                              " at %s; add this host to it with `etcdutl recover --join`",
@@ -225,7 +237,7 @@ static int check_names(struct plan *plan)
                         (strcmp(word, "backup") == 0 && plan->sources.backup.exists);
         for (size_t k = 0; k < plan->peers.count; k++) {
             is_known |=
-                !plan->peers.items[k].is_own && is_called(plan, &plan->peers.items[k], word);
+                !plan->peers.items[k].is_own && has_name_or_id(plan, &plan->peers.items[k], word);
         }
         if (!is_known) {
             return ctl__fail(plan->ctl, CTL_BAD_ARGS,
@@ -234,7 +246,7 @@ static int check_names(struct plan *plan)
     }
     for (size_t i = 0; i < plan->peers.count; i++) {
         const struct recovery_peer *peer = &plan->peers.items[i];
-        if (peer->error == NULL && !peer->is_own && is_named(plan, "lost", peer)) {
+        if (peer->error == NULL && !peer->is_own && is_in_flag(plan, "lost", peer)) {
             return ctl__fail(plan->ctl, CTL_ERROR,
                              "--lost names %s, which is running at %s; stop it, or omit it from "
                              "--lost",
@@ -244,7 +256,8 @@ static int check_names(struct plan *plan)
     return CTL_OK;
 }
 
-/* Settings that were copied from another host would give the new member that host's address. */
+/* Fails if a member responds at this host's peer URL although the local member is stopped. The settings were then
+ * copied from another host, and would give the new member that host's address. */
 static int check_own_url(struct plan *plan)
 {
     for (size_t i = 0; i < plan->peers.count; i++) {
@@ -259,16 +272,17 @@ static int check_own_url(struct plan *plan)
     return CTL_OK;
 }
 
+/* Returns "--lost=... --ignore=...", without the flags that are not needed. */
 static const char *accepting_flags(struct plan *plan)
 {
     return arena_printf(&plan->ctl->arena, "%s%s%s%s%s",
-                        plan->silent[0] == 0 ? "" : "--lost=", plan->silent,
-                        plan->silent[0] == 0 || plan->passed[0] == 0 ? "" : " ",
-                        plan->passed[0] == 0 ? "" : "--ignore=", plan->passed);
+                        plan->unresponsive[0] == 0 ? "" : "--lost=", plan->unresponsive,
+                        plan->unresponsive[0] == 0 || plan->to_ignore[0] == 0 ? "" : " ",
+                        plan->to_ignore[0] == 0 ? "" : "--ignore=", plan->to_ignore);
 }
 
 /* Prints a note if starting this host's member would restore the quorum, which may make a recovery unnecessary. */
-static void mention_quorum(struct plan *plan)
+static void note_if_start_restores_quorum(struct plan *plan)
 {
     const struct member_replay *local = &plan->recovery->local;
     const struct member_set *members = local->members;
@@ -292,21 +306,21 @@ static void mention_quorum(struct plan *plan)
 static void print_next_command(struct plan *plan)
 {
     struct buf *out = &plan->ctl->out;
-    if (plan->newer[0] != 0) {
+    if (plan->unaccepted_newer[0] != 0) {
         buf_printf(
             out, "The newest data may be that of %s. Use it instead, or pass over it as follows.\n",
-            plan->newer);
+            plan->unaccepted_newer);
     }
-    if (plan->silent[0] != 0) {
+    if (plan->unresponsive[0] != 0) {
         buf_printf(out,
                    "Continue only if %s will never start again with the old data, and if no other "
                    "host has recovered the cluster.\n",
-                   plan->silent);
+                   plan->unresponsive);
     }
     buf_append_str(out, "This was a dry run. To recover, run: ");
     command_repeat(plan->ctl->call, (const char *const[]){"dry-run", "lost", "ignore", NULL},
                    accepting_flags(plan), out);
-    out->len -= out->data[out->len - 1] == ' ';
+    out->len -= out->data[out->len - 1] == ' '; /* remove a trailing space */
     buf_append_byte(out, '\n');
 }
 
@@ -315,22 +329,22 @@ static void print_next_command(struct plan *plan)
 static int check_accepted(struct plan *plan)
 {
     struct ctl *ctl = plan->ctl;
-    if (plan->newer[0] != 0) {
+    if (plan->unaccepted_newer[0] != 0) {
         ctl__offer(ctl, (const char *const[]){"ignore", NULL},
-                   arena_printf(&ctl->arena, "--ignore=%s", plan->passed));
+                   arena_printf(&ctl->arena, "--ignore=%s", plan->to_ignore));
         return ctl__fail(ctl, CTL_ERROR,
                          "the newest data may be that of %s, which this recovery would not use; "
                          "nothing was changed",
-                         plan->newer);
+                         plan->unaccepted_newer);
     }
-    if (plan->lacks_lost) {
+    if (plan->is_lost_flag_incomplete) {
         ctl__offer(ctl, (const char *const[]){"lost", NULL},
-                   arena_printf(&ctl->arena, "--lost=%s", plan->silent));
+                   arena_printf(&ctl->arena, "--lost=%s", plan->unresponsive));
         return ctl__fail(ctl, CTL_ERROR,
                          "silent members that return could form a second cluster; make sure that "
                          "%s will never start again with the old data and that no other host has "
                          "recovered the cluster, and name each in --lost",
-                         plan->silent);
+                         plan->unresponsive);
     }
     return outcome_approve(ctl, 0);
 }
@@ -369,14 +383,15 @@ static int restore_chosen(struct plan *plan)
         .name = config->name,
         .peer_urls = url_list_texts(&ctl->arena, &config->initial_advertise_peer_urls),
         .peer_url_count = config->initial_advertise_peer_urls.count,
-        .highest_revision = plan->highest};
+        .highest_revision = plan->highest_revision};
     struct errbuf why;
     if (!is_local && recovery->local.database != NULL) {
         disk_remove_tree(ctl->env->disk,
                          recovery->local.database); /* The backup needs the space. */
     }
     int code = recovery_restore(recovery, &restore);
-    /* With --join, the server takes its address from the new member list. */
+    /* Keep the old member's record of this host's address. With --join, the server takes it from the new member
+     * list. */
     if (code == CTL_OK && config->join.count == 0 &&
         data_swap_keep_address(&recovery->swap, &why) != ERR_OK) {
         code = ctl__fail(ctl, CTL_ERROR, "%s", why.text);
@@ -390,13 +405,14 @@ static int restore_chosen(struct plan *plan)
     return code;
 }
 
-static int run_plan(struct plan *plan, const char *running)
+/* `running_error` is NULL, or the error that shows that this host's member runs. A dry run tolerates it. */
+static int run_plan(struct plan *plan, const char *running_error)
 {
     struct ctl *ctl = plan->ctl;
     print_comparison(plan);
-    int code = check_none_serves(plan);
+    int code = check_no_quorum(plan);
     code = code == CTL_OK ? check_names(plan) : code;
-    code = code == CTL_OK && running == NULL ? check_own_url(plan) : code;
+    code = code == CTL_OK && running_error == NULL ? check_own_url(plan) : code;
     if (code != CTL_OK) {
         return code;
     }
@@ -405,28 +421,33 @@ static int run_plan(struct plan *plan, const char *running)
                          "there is nothing to restore on this host; pass a backup as --backup, or "
                          "run the command on a host that has data");
     }
-    print_choice(plan);
+    assess_and_print_choice(plan);
     add_json_fields(plan);
     ctl__flush(ctl);
-    mention_quorum(plan);
+    note_if_start_restores_quorum(plan);
     if (plan->sources.chosen == &plan->sources.local) {
-        recovery_report_doubts(plan->recovery);
+        recovery_report_local_warnings(plan->recovery);
     }
     if (pflag_bool(plan->recovery->flags, "dry-run")) {
         print_next_command(plan);
         return CTL_OK;
     }
-    code = running != NULL ? ctl__fail(ctl, CTL_ERROR, "%s", running) : check_accepted(plan);
+    code = running_error != NULL ? ctl__fail(ctl, CTL_ERROR, "%s", running_error)
+                                 : check_accepted(plan);
     code = code == CTL_OK ? confirm(plan) : code;
     return code == CTL_OK ? restore_chosen(plan) : code;
 }
 
-int recover_cluster(struct recovery *recovery, const char *running)
+int recover_cluster(struct recovery *recovery, const char *running_error)
 {
     struct ctl *ctl = recovery->ctl;
-    struct plan plan = {.recovery = recovery, .ctl = ctl, .silent = "", .newer = "", .passed = ""};
+    struct plan plan = {.recovery = recovery,
+                        .ctl = ctl,
+                        .unresponsive = "",
+                        .unaccepted_newer = "",
+                        .to_ignore = ""};
     struct errbuf why;
-    enum err err = recover_sources_read(recovery, running != NULL, &plan.sources, &why);
+    enum err err = recover_sources_read(recovery, running_error != NULL, &plan.sources, &why);
     if (err == ERR_OK) {
         err = recovery_host_recall_peer_urls(&recovery->host, plan.sources.members,
                                              recovery->local.member_id, &why);
@@ -435,7 +456,8 @@ int recover_cluster(struct recovery *recovery, const char *running)
         err = recovery_peers_survey(ctl->env, ctl->loop, recovery->host.config,
                                     plan.sources.members, &plan.peers, &why);
     }
-    int code = err == ERR_OK ? run_plan(&plan, running) : ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+    int code =
+        err == ERR_OK ? run_plan(&plan, running_error) : ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     recovery_peers_fini(&plan.peers);
     member_set_free(&plan.sources.members);
     return code;

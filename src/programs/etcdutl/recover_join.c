@@ -1,4 +1,8 @@
-/* `etcdutl recover --join` replaces this host's member with an empty one, and adds that to the running cluster. */
+/* `etcdutl recover --join` replaces this host's member with an empty one, and adds that to the running cluster:
+ *
+ * 1. Contact all known members, and find the one cluster that has a quorum.
+ * 2. Refuse if this host has newer data than that cluster.
+ * 3. Add the new member to the cluster, write its files, and move the old data aside. */
 #include "programs/etcdutl/recovery.h"
 
 #include "backup/snapshot.h"
@@ -46,9 +50,10 @@ static int find_cluster(struct recovery *recovery, const struct recovery_peers *
         "start its member");
 }
 
-/* Returns the revision of this host's data if it exceeds `limit`, and otherwise any number up to `limit`. Unreadable
- * data counts as none, because it is a reason to join. */
-static int64_t find_revision_above(struct recovery *recovery, int64_t limit)
+/* Returns the revision of this host's data. The WAL is replayed only if the database is at or below `limit` and the
+ * WAL could raise it above; otherwise the database's revision suffices for a comparison with `limit`. Unreadable
+ * data counts as revision 0, because it is a reason to join. */
+static int64_t local_revision(struct recovery *recovery, int64_t limit)
 {
     struct disk *disk = recovery->ctl->env->disk;
     const struct config *config = recovery->host.config;
@@ -67,13 +72,13 @@ static int64_t find_revision_above(struct recovery *recovery, int64_t limit)
 
 /* Fails if this host has a higher revision than the cluster. A command on the wrong host, or an empty cluster at the
  * old addresses, must not move the newest data aside. */
-static int check_is_older(struct recovery *recovery, const struct recovery_peer *cluster)
+static int check_local_is_not_newer(struct recovery *recovery, const struct recovery_peer *cluster)
 {
     struct ctl *ctl = recovery->ctl;
     const char *label = recovery_label(recovery, recovery->host.config->name, 0);
     int64_t revision = recovery_flag_has(recovery, "ignore", label)
                            ? 0
-                           : find_revision_above(recovery, cluster->revision);
+                           : local_revision(recovery, cluster->revision);
     if (revision <= cluster->revision) {
         return CTL_OK;
     }
@@ -108,7 +113,7 @@ static struct config_strings endpoints_of(struct ctl *ctl, const struct recovery
 }
 
 /* Falls back on the ETCDCTL_* variables, because a member with a static --initial-cluster has no --join credentials. */
-static void borrow_credentials(const struct ctl *ctl, struct config *config)
+static void default_credentials_from_environment(const struct ctl *ctl, struct config *config)
 {
     if (config->join_user[0] != 0 || config->join_cert[0] != 0) {
         return;
@@ -166,8 +171,8 @@ static int add_host(struct recovery *recovery, struct config_strings endpoints)
     return code;
 }
 
-static int join_surveyed(struct recovery *recovery, const struct recovery_peers *peers,
-                         bool is_running)
+static int check_and_join(struct recovery *recovery, const struct recovery_peers *peers,
+                          bool is_running)
 {
     struct ctl *ctl = recovery->ctl;
     const struct recovery_peer *cluster = NULL;
@@ -182,7 +187,7 @@ static int join_surveyed(struct recovery *recovery, const struct recovery_peers 
             "the member at %s is still starting; run the command again when it is ready",
             cluster->url);
     }
-    code = is_running ? CTL_OK : check_is_older(recovery, cluster);
+    code = is_running ? CTL_OK : check_local_is_not_newer(recovery, cluster);
     if (code != CTL_OK) {
         return code;
     }
@@ -195,21 +200,22 @@ static int join_surveyed(struct recovery *recovery, const struct recovery_peers 
     return add_host(recovery, endpoints);
 }
 
-int recover_join(struct recovery *recovery, const char *running)
+int recover_join(struct recovery *recovery, const char *running_error)
 {
     struct ctl *ctl = recovery->ctl;
     struct config *config = recovery->host.config;
     struct recovery_peers peers;
     struct errbuf why;
-    if (running != NULL && !pflag_bool(recovery->flags, "dry-run")) {
-        return ctl__fail(ctl, CTL_ERROR, "%s", running);
+    if (running_error != NULL && !pflag_bool(recovery->flags, "dry-run")) {
+        return ctl__fail(ctl, CTL_ERROR, "%s", running_error);
     }
-    /* The old member list only adds to the hosts in the settings, and is often missing or corrupt here. */
+    /* Errors are ignored: the old member list only adds to the hosts in the settings, and is often missing or
+     * corrupt here. */
     struct member_set *known = member_set_new(0);
     (void)!stored_members_read(ctl->env->disk, config_backend_path(config), known, &why);
-    borrow_credentials(ctl, config);
+    default_credentials_from_environment(ctl, config);
     int code = recovery_peers_survey(ctl->env, ctl->loop, config, known, &peers, &why) == ERR_OK
-                   ? join_surveyed(recovery, &peers, running != NULL)
+                   ? check_and_join(recovery, &peers, running_error != NULL)
                    : ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     recovery_peers_fini(&peers);
     member_set_free(&known);

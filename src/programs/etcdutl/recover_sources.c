@@ -1,3 +1,11 @@
+/* recover_sources_read() works in these steps:
+ *
+ * 1. Read this host's data. Its WAL may end with entries that are not known to be committed, so it has two
+ *    revisions: `committed` <= `revision`.
+ * 2. Read the backup at the restore point (timeline, revision or time) that the flags select.
+ * 3. If the backup ends between the two local revisions, compare the rows, to learn whether those entries were
+ *    committed.
+ * 4. Mark a source that may belong to another cluster, and choose. */
 #include "programs/etcdutl/recover_sources.h"
 
 #include "backup/gzip/database.h"
@@ -40,7 +48,8 @@ static void add_members(const struct member_set *members, struct member_set *out
     }
 }
 
-/* The database alone gives an estimate, which remains if the WAL is not read or cannot be applied. */
+/* Step 1. The database alone gives an estimate of the revision, which remains if the WAL is not read or cannot be
+ * applied. */
 static FALLIBLE read_local(struct recovery *recovery, bool reads_wal, struct recover_sources *out,
                            struct errbuf *why)
 {
@@ -73,7 +82,7 @@ static FALLIBLE read_local(struct recovery *recovery, bool reads_wal, struct rec
 
 /* ---- the backup ------------------------------------------------------------------------------ */
 
-static bool has_requested_point(const struct pflag_set *flags)
+static bool has_restore_point_flag(const struct pflag_set *flags)
 {
     return pflag_changed(flags, "timeline") || pflag_changed(flags, "to-revision") ||
            pflag_changed(flags, "to-time");
@@ -92,10 +101,11 @@ static FALLIBLE select_in_directory(struct recovery *recovery, struct selection 
     selection->snapshot = backup_folder_path(&selection->point.folder, chain->snapshot);
     out->revision = point->revision;
     out->has_v2_keys = point->status.has_v2_keys;
-    bool is_covered = point->status.timeline == point->folder.timeline &&
-                      point->status.covered.revision == point->revision;
+    bool status_has_revision = point->status.timeline == point->folder.timeline &&
+                               point->status.covered.revision == point->revision;
+    /* Date the revision by the requested time, else by the backup service's status file, else by the last file. */
     out->current_ms = point->current_ms != 0          ? point->current_ms
-                      : is_covered                    ? point->status.covered.ms
+                      : status_has_revision           ? point->status.covered.ms
                       : last->last == point->revision ? last->ms
                                                       : 0;
     return ERR_OK;
@@ -113,7 +123,7 @@ static FALLIBLE read_backup(struct recovery *recovery, struct selection *selecti
     if (posix_is_stream(path)) {
         return errf(why, ERR_INVALID, "%s can be read only once; save it to a file first", path);
     }
-    if (!file.is_dir && has_requested_point(recovery->flags)) {
+    if (!file.is_dir && has_restore_point_flag(recovery->flags)) {
         return errf(why, ERR_INVALID,
                     "%s is a file, but --to-revision, --to-time and --timeline need a backup "
                     "directory",
@@ -131,29 +141,31 @@ static FALLIBLE read_backup(struct recovery *recovery, struct selection *selecti
 
 /* ---- entries that may not be committed ------------------------------------------------------- */
 
-/* Returns ERR_NOT_FOUND unless `backup` has rows after revision `after`, and `local` has them too. */
-static FALLIBLE find_rows(struct bolt_tx *backup, struct bolt_tx *local, int64_t after)
+/* Returns ERR_OK if `backup` has rows after revision `after`, and `local` has all of them with equal values.
+ * Otherwise returns ERR_NOT_FOUND or a read error. */
+static FALLIBLE check_has_backup_rows(struct bolt_tx *backup, struct bolt_tx *local, int64_t after)
 {
     struct slice name = slice_str(backend_bucket_name(BUCKET_KEY));
     uint8_t first[TOMBSTONE_LEN];
-    struct bolt_bucket *wanted = NULL;
-    struct bolt_bucket *own = NULL;
+    struct bolt_bucket *backup_keys = NULL;
+    struct bolt_bucket *local_keys = NULL;
     struct bolt_cursor cursor;
     struct bolt_item item;
-    TRY(bolt_bucket(bolt_root(backup), name, &wanted));
-    TRY(bolt_bucket(bolt_root(local), name, &own));
-    bolt_cursor_init(&cursor, wanted);
+    TRY(bolt_bucket(bolt_root(backup), name, &backup_keys));
+    TRY(bolt_bucket(bolt_root(local), name, &local_keys));
+    bolt_cursor_init(&cursor, backup_keys);
     TRY(bolt_cursor_seek(
         &cursor, revision_encode((struct revision){.main = after + 1}, false, first), &item));
     enum err err = ERR_OK;
     for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
         struct slice value;
-        TRY(bolt_get(own, item.key, &value));
+        TRY(bolt_get(local_keys, item.key, &value));
         TRY(slice_eq(value, item.value) ? ERR_OK : ERR_NOT_FOUND);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+/* Restores the backup to a temporary data directory, only to read its rows. */
 static FALLIBLE restore_trial(struct recovery *recovery, struct selection *selection,
                               const char *data_dir, struct errbuf *why)
 {
@@ -180,9 +192,9 @@ static FALLIBLE restore_trial(struct recovery *recovery, struct selection *selec
     return err;
 }
 
-/* Handles a backup that ends among the WAL entries that are not known to be committed. If the backup has the same
- * writes, it confirms them, and the WAL may have further ones that were acknowledged. Otherwise a later leader has
- * replaced them. */
+/* Step 3: raises local.committed to the backup's revision if both have the same writes up to there. The local data
+ * then stays the choice, because its WAL may have further acknowledged writes. If the writes differ, a later leader
+ * has replaced the local entries. */
 static FALLIBLE confirm_by_backup(struct recovery *recovery, struct selection *selection,
                                   struct recover_sources *sources, struct errbuf *why)
 {
@@ -195,7 +207,7 @@ static FALLIBLE confirm_by_backup(struct recovery *recovery, struct selection *s
                              &backup, why));
     enum err err = backup_database_peek(ctl->env->disk, recovery->local.database, &local, why);
     if (err == ERR_OK) {
-        err = find_rows(backup.tx, local.tx, sources->local.committed);
+        err = check_has_backup_rows(backup.tx, local.tx, sources->local.committed);
         if (err == ERR_OK) {
             sources->local.committed = sources->backup.committed;
         }
@@ -217,7 +229,7 @@ static bool is_candidate(const struct recover_source *source)
     return source->exists && !source->is_ignored && source->error == NULL;
 }
 
-bool recover_share_member(const struct member_set *some, const struct member_set *others)
+bool recover_have_common_member(const struct member_set *some, const struct member_set *others)
 {
     for (size_t i = 0; i < member_set_count(some); i++) {
         if (member_set_find(others, member_set_at(some, i)->id) != NULL) {
@@ -227,7 +239,7 @@ bool recover_share_member(const struct member_set *some, const struct member_set
     return false;
 }
 
-static bool is_later(const struct recover_source *source, const struct recover_source *other)
+static bool has_later_time(const struct recover_source *source, const struct recover_source *other)
 {
     return other->current_ms != 0 && source->current_ms > other->current_ms + TIME_MARGIN_MS;
 }
@@ -235,17 +247,17 @@ static bool is_later(const struct recover_source *source, const struct recover_s
 /* Marks a source that may belong to another cluster, because revisions do not order the data of different clusters.
  * Such clusters have no member in common, unless one was bootstrapped with the other's settings; then only the times
  * reveal it. */
-static void compare_histories(const struct selection *selection, struct recover_sources *sources)
+static void mark_other_cluster(const struct selection *selection, struct recover_sources *sources)
 {
     struct recover_source *local = &sources->local;
     struct recover_source *backup = &sources->backup;
     if (!backup->exists || local->revision <= 1) {
         return;
     }
-    bool is_related = recover_share_member(sources->members, selection->members);
-    local->is_of_other_history =
-        !is_related || (local->revision < backup->revision && is_later(local, backup));
-    backup->is_of_other_history = !is_related && is_later(backup, local);
+    bool is_related = recover_have_common_member(sources->members, selection->members);
+    local->may_be_other_cluster =
+        !is_related || (local->revision < backup->revision && has_later_time(local, backup));
+    backup->may_be_other_cluster = !is_related && has_later_time(backup, local);
 }
 
 static FALLIBLE choose(struct recovery *recovery, struct selection *selection,
@@ -256,12 +268,12 @@ static FALLIBLE choose(struct recovery *recovery, struct selection *selection,
     if (pflag_changed(recovery->flags, "backup")) {
         TRY(read_backup(recovery, selection, &out->backup, why));
     }
-    bool may_use_local = is_candidate(local) && !has_requested_point(recovery->flags);
+    bool may_use_local = is_candidate(local) && !has_restore_point_flag(recovery->flags);
     if (may_use_local && is_candidate(backup) && local->committed < backup->revision &&
         backup->revision <= local->revision) {
         TRY(confirm_by_backup(recovery, selection, out, why));
     }
-    compare_histories(selection, out);
+    mark_other_cluster(selection, out);
     if (is_candidate(backup) && (!may_use_local || recover_source_is_newer(backup, local))) {
         out->chosen = backup;
         add_members(selection->members, out->members);

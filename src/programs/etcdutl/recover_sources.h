@@ -19,9 +19,8 @@ struct recover_source {
     uint64_t auth_revision;
     int64_t current_ms; /* when it last had all writes, since 1970; 0: unknown */
     bool has_v2_keys;   /* The cluster had some. Only this host's data restores them. */
-    bool
-        /* It may belong to another cluster, and so be the wanted one despite a lower revision. */
-        is_of_other_history;
+    /* It may belong to another cluster, and so be the wanted one despite a lower revision. */
+    bool may_be_other_cluster;
 };
 
 struct recover_sources {
@@ -32,8 +31,8 @@ struct recover_sources {
         *members; /* of this host's data, and of the backup if it is chosen; the caller frees it */
 };
 
-/* Reads both, and chooses the newer one that is not ignored, or the backup if a point in it was requested. The data of a
- * running member is only estimated. A backup that cannot be read is an error. */
+/* Reads both, and chooses the newer one that is not ignored, or the backup if a restore point was requested. The
+ * data of a running member is only estimated. A backup that cannot be read is an error. */
 FALLIBLE recover_sources_read(struct recovery *recovery, bool is_running,
                               struct recover_sources *out, struct errbuf *why);
 
@@ -41,6 +40,6 @@ FALLIBLE recover_sources_read(struct recovery *recovery, bool is_running,
 bool recover_source_is_newer(const struct recover_source *source,
                              const struct recover_source *other);
 
-bool recover_share_member(const struct member_set *some, const struct member_set *others);
+bool recover_have_common_member(const struct member_set *some, const struct member_set *others);
 
 #endif

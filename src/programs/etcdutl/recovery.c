@@ -19,6 +19,7 @@ int recovery_open(struct recovery *recovery, const struct command_call *call,
         buf_append_slice(&ctl->err, buf_slice(&recovery->host.log));
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
+    /* Show the warnings about settings that have no effect or an implausible value. */
     if (config_has_doubtful_settings(recovery->host.config)) {
         buf_append_slice(&ctl->err, buf_slice(&recovery->host.log));
     }
@@ -56,6 +57,7 @@ FALLIBLE recovery_replay(struct recovery *recovery, struct errbuf *why)
                                                   .work_dir = recovery->swap.work_dir,
                                                   .progress = utl__show_progress,
                                                   .ctx = &progress};
+    /* Delete the copy of the database if the command is interrupted. */
     posix_unlink_on_signal(
         arena_printf(&recovery->ctl->arena, "%s/" MEMBER_REPLAY_COPY, options.work_dir));
     enum err err = member_replay_run(&options, &recovery->local, why);
@@ -65,7 +67,7 @@ FALLIBLE recovery_replay(struct recovery *recovery, struct errbuf *why)
                : err;
 }
 
-void recovery_report_doubts(struct recovery *recovery)
+void recovery_report_local_warnings(struct recovery *recovery)
 {
     for (size_t i = 0; i < recovery->local.warning_count; i++) {
         outcome_omit(recovery->ctl, "%s.", recovery->local.warnings[i].text);
@@ -119,6 +121,7 @@ int recovery_commit(struct recovery *recovery, const char *prefix)
     const char *name = arena_printf(&ctl->arena, "%s-%" PRId64, prefix,
                                     env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
     enum err err = data_swap_commit(&recovery->swap, name, &why);
+    /* A swap that failed and could not be undone has changed the directory too. */
     if (err == ERR_OK || data_swap_is_pending(&recovery->swap)) {
         outcome_begin_changes(ctl);
     }
@@ -132,6 +135,7 @@ void recovery_report_old_data(struct recovery *recovery)
     struct ctl *ctl = recovery->ctl;
     struct data_swap *swap = &recovery->swap;
     struct errbuf why;
+    /* Move a separate old WAL into the directory of the old data. */
     if (data_swap_gather(swap, &why) != ERR_OK) {
         outcome_note(ctl, "the old WAL stays in the WAL directory: %s.", why.text);
     }
@@ -156,6 +160,7 @@ bool recovery_flag_has(const struct recovery *recovery, const char *flag, const 
 
 const char *recovery_label(struct recovery *recovery, const char *name, member_id id)
 {
+    /* In --ignore, "backup" means the backup, so a member of that name goes by its ID. */
     bool is_plain =
         name[0] != 0 && name[strspn(name, LABEL_CHARACTERS)] == 0 && strcmp(name, "backup") != 0;
     return is_plain ? name : arena_printf(&recovery->ctl->arena, "%" PRIx64, id);

@@ -25,14 +25,14 @@ struct recovery {
 /* Reads the settings from NULL-terminated arguments of `etcd`. Call recovery_close() even after an error. */
 int recovery_open(struct recovery *recovery, const struct command_call *call,
                   const char *const *arguments);
-/* Prepares the swap, and undoes an interrupted one. */
+/* Prepares recovery->swap, which replaces the member's files, and undoes an interrupted swap. */
 int recovery_open_data(struct recovery *recovery);
 void recovery_close(struct recovery *recovery);
 
-/* Fills recovery->local. The member must be locked. */
+/* Applies this host's WAL to a copy of its database, and fills recovery->local. The member must be locked. */
 FALLIBLE recovery_replay(struct recovery *recovery, struct errbuf *why);
-/* Reports each doubt about recovery->local as an omission, which needs --accept-partial. */
-void recovery_report_doubts(struct recovery *recovery);
+/* Prints each reason to distrust recovery->local as a warning that needs --accept-partial (outcome_omit()). */
+void recovery_report_local_warnings(struct recovery *recovery);
 
 struct recovery_restore {
     const char *backup; /* a backup directory or a snapshot; NULL: recovery->local */
@@ -54,8 +54,8 @@ bool recovery_flag_has(const struct recovery *recovery, const char *flag, const 
 /* Returns the member's name, or its ID if the name is missing, or unsuitable for a terminal or a command line. */
 const char *recovery_label(struct recovery *recovery, const char *name, member_id id);
 
-/* The two forms of `etcdutl recover`. `running` is NULL, or the error that shows that this host's member runs. */
-int recover_cluster(struct recovery *recovery, const char *running);
-int recover_join(struct recovery *recovery, const char *running);
+/* The two forms of `etcdutl recover`. `running_error` is NULL, or the error that shows that this host's member runs. */
+int recover_cluster(struct recovery *recovery, const char *running_error);
+int recover_join(struct recovery *recovery, const char *running_error);
 
 #endif

@@ -1,4 +1,6 @@
-/* The command `etcdutl reset-root-password`. */
+/* `etcdutl reset-root-password` does not change the database. It leaves a request file in the member's directory,
+ * and the member changes the password at its next start. The file holds the new bcrypt hash, a NUL byte, and root's
+ * current hash. */
 #include "programs/etcdutl/utl_priv.h"
 
 #include "cli/staged_file.h"
@@ -20,7 +22,7 @@ static const struct pflag_spec reset_flags[] = {
 
 /* Appends root's current password hash, if any. The member may be running; if the hash read here is wrong, the member
  * discards the reset request. */
-static FALLIBLE read_present_hash(struct ctl *ctl, const char *dir, struct buf *out,
+static FALLIBLE read_current_hash(struct ctl *ctl, const char *dir, struct buf *out,
                                   struct errbuf *why)
 {
     const struct bolt_options options = {.read_only = true, .no_map = true, .no_lock = true};
@@ -65,7 +67,7 @@ static FALLIBLE request_reset(struct ctl *ctl, const struct pflag_set *flags, st
     char *path = side_file_path(dir, SIDE_FILE_ROOT_PASSWORD);
     struct buf request = {0};
     buf_append(&request, hash, strlen(hash) + 1);
-    err = read_present_hash(ctl, dir, &request, why);
+    err = read_current_hash(ctl, dir, &request, why);
     err = err == ERR_OK
               ? staged_file_write(ctl->env, path, buf_slice(&request), STAGED_REPLACE, why)
               : err_wrap(why, err,

@@ -1,4 +1,12 @@
-/* `snapshot restore`, for etcdutl and, as in upstream until 3.5, for etcdctl. */
+/* `snapshot restore`, for etcdutl and, as in upstream until 3.5, for etcdctl. The source is one of:
+ *
+ *   a snapshot file     restore_file()
+ *   a backup directory  restore_folder(): a snapshot and change files, up to a restore point (restore_point.h)
+ *   standard input      restore_stdin(): the concatenated files of such a directory
+ *
+ * The "bump" is the amount that a restore adds to the revision. All members must restore the same data at the same
+ * revision. So with --from, the first host prints a restore ID that records its choices, and the other hosts pass
+ * that as --restore-id (options->repeats_id). */
 #include "programs/etcdutl/utl_priv.h"
 
 #include "backup/split.h"
@@ -90,13 +98,15 @@ void utl__show_progress(void *ctx, uint64_t done, uint64_t total)
     }
 }
 
-static int fail(const struct restore_options *options, struct ctl *ctl, const struct errbuf *why)
+static int end_progress_and_fail(const struct restore_options *options, struct ctl *ctl,
+                                 const struct errbuf *why)
 {
     progress_end(options->ctx);
     return ctl__fail(ctl, CTL_ERROR, "%s", why->text);
 }
 
-static void show_arguments(struct ctl *ctl, const struct restore_options *options)
+static void print_arguments_for_other_members(struct ctl *ctl,
+                                              const struct restore_options *options)
 {
     char timeline[BACKUP_TIMELINE_LEN + 1];
     struct buf *out = &ctl->out;
@@ -144,11 +154,11 @@ static void show_restored(struct ctl *ctl, const struct restore_options *options
     }
     buf_append_str(&ctl->out, ".\n");
     if (report->member_count > 1 && !options->repeats_id) {
-        show_arguments(ctl, options);
+        print_arguments_for_other_members(ctl, options);
     }
 }
 
-static void mention_leases(struct ctl *ctl, const struct buf *leases)
+static void note_guessed_leases(struct ctl *ctl, const struct buf *leases)
 {
     size_t count = leases->len / sizeof(int64_t);
     if (count == 0) {
@@ -167,8 +177,9 @@ static void mention_leases(struct ctl *ctl, const struct buf *leases)
     buf_fini(&ids);
 }
 
-/* Returns the revision that the bump is added to. Clients may have seen any revision in the backup, so this is the
- * highest one if it is in another timeline, or if the bump alone would not exceed it. */
+/* Returns the revision that the bump is added to, normally the restored one. Clients may have seen any revision in
+ * the backup. So if the backup has a higher revision, that is used instead when it is in another timeline, or when
+ * the bump alone would not exceed it. */
 static int64_t bump_base(const struct restore_point *point, uint64_t bump)
 {
     const struct backup_folder *folder = &point->folder;
@@ -177,14 +188,14 @@ static int64_t bump_base(const struct restore_point *point, uint64_t bump)
     for (size_t i = 0; i < folder->all_count; i++) {
         highest = folder->all[i].last > highest.last ? folder->all[i] : highest;
     }
-    bool is_far =
+    bool needs_highest =
         highest.last > point->revision && (highest.timeline != folder->timeline ||
                                            (uint64_t)(highest.last - point->revision) >= bump);
-    return is_far ? highest.last : point->revision;
+    return needs_highest ? highest.last : point->revision;
 }
 
-static struct restore_id new_id(const struct restore_point *point,
-                                const struct restore_options *options)
+static struct restore_id new_restore_id(const struct restore_point *point,
+                                        const struct restore_options *options)
 {
     int64_t base = options->mark_compacted ? bump_base(point, options->revision_bump) : 0;
     const struct backup_folder *folder = &point->folder;
@@ -213,17 +224,19 @@ static void use_snapshot_of(const struct restore_id *id, struct restore_point *p
 }
 
 static FALLIBLE restore_to_point(struct ctl *ctl, struct restore_point *point,
-                                 const struct restore_options *common, struct errbuf *why)
+                                 const struct restore_options *base_options, struct errbuf *why)
 {
-    struct restore_options options = *common;
+    struct restore_options options = *base_options;
     struct backup_findings findings = {0};
     struct timeline times = {.discarded_from_ms = point->ms};
     struct restore_report report = {0};
-    struct restore_id id = common->repeats_id ? *common->id : new_id(point, common);
-    if (common->repeats_id) {
+    struct restore_id id =
+        base_options->repeats_id ? *base_options->id : new_restore_id(point, base_options);
+    if (base_options->repeats_id) {
         use_snapshot_of(&id, point);
     }
-    /* A compaction after the last write is in no change file. */
+    /* Take the compaction revision from the status file, because a compaction after the last write is in no change
+     * file. */
     if (point->status.timeline == point->folder.timeline &&
         point->status.covered.revision == point->revision) {
         findings.compact_revision = point->status.covered.compact_revision;
@@ -242,7 +255,7 @@ static FALLIBLE restore_to_point(struct ctl *ctl, struct restore_point *point,
     enum err err = restore_run(&options, why);
     progress_end(options.ctx);
     if (err == ERR_OK) {
-        mention_leases(ctl, &findings.default_ttl_leases);
+        note_guessed_leases(ctl, &findings.default_ttl_leases);
         if (report.alarms.len > 0) {
             outcome_note(ctl, "the snapshot had active alarms, which were cleared: %s.",
                          buf_cstr(&report.alarms));
@@ -262,7 +275,8 @@ static FALLIBLE restore_to_point(struct ctl *ctl, struct restore_point *point,
     return err;
 }
 
-/* The newest timeline may be that of a restore to the wrong point. */
+/* Points out older timelines if the newest was chosen by default, because it may stem from a restore to the wrong
+ * point. */
 static void mention_older_timelines(struct ctl *ctl, const struct restore_point_request *request,
                                     const struct backup_folder *folder)
 {
@@ -276,6 +290,7 @@ static void mention_older_timelines(struct ctl *ctl, const struct restore_point_
     }
 }
 
+/* Returns the restore point request that the flags describe. */
 struct restore_point_request utl__restore_wish(const struct pflag_set *flags, const char *directory)
 {
     return (struct restore_point_request){.use = RESTORE_POINT_RESTORE,
@@ -286,6 +301,8 @@ struct restore_point_request utl__restore_wish(const struct pflag_set *flags, co
                                           .needs_users = !pflag_bool(flags, "accept-older-users")};
 }
 
+/* Restores from a backup directory. The outer loop starts over if a running backup service has removed a file, and
+ * the inner loop works around corrupt files. */
 static int restore_folder(struct ctl *ctl, const struct command_call *call, const char *dir,
                           const struct restore_options *options)
 {
@@ -309,10 +326,10 @@ static int restore_folder(struct ctl *ctl, const struct command_call *call, cons
         is_outdated = restore_point_is_outdated(&point, err);
         restore_point_fini(&point);
     }
-    return err == ERR_OK ? CTL_OK : fail(options, ctl, &why);
+    return err == ERR_OK ? CTL_OK : end_progress_and_fail(options, ctl, &why);
 }
 
-static enum err read_input(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
+static enum err read_stdin(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     const struct terminal *terminal = ctx;
     *n_out = terminal->read(terminal->ctx, data, len);
@@ -321,36 +338,39 @@ static enum err read_input(void *ctx, void *data, size_t len, size_t *n_out, str
 
 /* Restores from standard input. It is first split into a temporary backup directory next to the new data directory,
  * whose disk should have enough free space. */
-static int restore_input(struct ctl *ctl, const struct command_call *call,
+static int restore_stdin(struct ctl *ctl, const struct command_call *call,
                          const struct restore_options *options)
 {
+    /* The union removes `const`, for the callback's context. */
     union {
         const struct terminal *in;
         void *out;
     } terminal = {ctl->terminal};
     const struct changefile_source source = {
-        .read = read_input, .ctx = terminal.out, .name = "standard input"};
+        .read = read_stdin, .ctx = terminal.out, .name = "standard input"};
     struct errbuf why = {{0}};
     const char *dir = NULL;
     int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
     if (scratch_make_beside(ctl, options->data_dir, &dir, &why) != ERR_OK) {
-        return fail(options, ctl, &why);
+        return end_progress_and_fail(options, ctl, &why);
     }
     int code = backup_split(&source, ctl->env->disk, dir, now_ms, &why) == ERR_OK
                    ? restore_folder(ctl, call, dir, options)
-                   : fail(options, ctl, &why);
+                   : end_progress_and_fail(options, ctl, &why);
     scratch_remove(ctl, dir);
     return code;
 }
 
-static int restore_file(struct ctl *ctl, const char *path, const struct restore_options *common)
+static int restore_file(struct ctl *ctl, const char *path,
+                        const struct restore_options *base_options)
 {
     struct errbuf why = {{0}};
     struct restore_report report = {0};
-    struct restore_options options = *common;
+    struct restore_options options = *base_options;
     options.snapshot_path = path;
     options.report = &report;
-    int code = restore_run(&options, &why) == ERR_OK ? CTL_OK : fail(&options, ctl, &why);
+    int code =
+        restore_run(&options, &why) == ERR_OK ? CTL_OK : end_progress_and_fail(&options, ctl, &why);
     if (code == CTL_OK && report.alarms.len > 0 && options.clears_alarms) {
         outcome_note(ctl, "the data had active alarms, which were cleared: %s.",
                      buf_cstr(&report.alarms));
@@ -380,11 +400,12 @@ int utl__restore_from(struct ctl *ctl, const struct command_call *call, const ch
                       const struct restore_options *options)
 {
     return is_from_file(ctl, source)  ? restore_file(ctl, source, options)
-           : strcmp(source, "-") == 0 ? restore_input(ctl, call, options)
+           : strcmp(source, "-") == 0 ? restore_stdin(ctl, call, options)
                                       : restore_folder(ctl, call, source, options);
 }
 
-/* --mark-compacted=false keeps the history, as --bump-revision=0 does. */
+/* Returns true if the flags leave the bump to the command. --mark-compacted=false turns it off, as --bump-revision=0
+ * does. */
 static bool bumps_by_default(const struct pflag_set *flags)
 {
     return !pflag_changed(flags, "bump-revision") && !pflag_changed(flags, "restore-id") &&
@@ -396,7 +417,7 @@ static uint64_t given_bump(const struct pflag_set *flags)
     return pflag_changed(flags, "bump-revision") ? pflag_u64(flags, "bump-revision") : 0;
 }
 
-static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
+static int check_flags(struct ctl *ctl, const struct pflag_set *flags)
 {
     const char *from = pflag_str(flags, "from");
     bool has_from = from[0] != '\0';
@@ -441,7 +462,7 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
     if (from[0] != '\0') {
         outcome_report_prose(ctl);
     }
-    int code = check_restore(ctl, flags);
+    int code = check_flags(ctl, flags);
     if (code != CTL_OK) {
         return code;
     }
@@ -468,6 +489,8 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
         .initial_cluster_token = pflag_str(flags, "initial-cluster-token"),
         .has_own_token = pflag_changed(flags, "initial-cluster-token"),
         .skip_hash_check = pflag_bool(flags, "skip-hash-check"),
+        /* The default bump is a constant for a file argument. With --from it is derived from the clock
+         * (chooses_revision). */
         .revision_bump =
             bumps_by_default(flags) && from[0] == '\0' ? RESTORE_UNSEEN_WRITES : given_bump(flags),
         .chooses_revision = bumps_by_default(flags) && from[0] != '\0',

@@ -39,21 +39,21 @@ struct expected_key {
     struct slice key;
     struct slice value;
     raft_index index; /* of the entry */
-    bool is_certain;  /* the database must have this value */
+    bool must_match;  /* The database must have this value. Cleared once the key is compared. */
 };
 
 struct verification {
     struct ctl *ctl;
     const char *snap_dir;
     const char *wal_dir;
-    unsigned findings;
+    unsigned problem_count;
     struct bolt_tx *tx;
-    struct wal_position start;
+    struct wal_position start; /* the snapshot after which `log` begins */
     struct wal_contents log;
     raft_index index; /* consistent_index */
     raft_term term;   /* term of the entry at `index`; 0: unknown */
-    struct map keys;
-    size_t certain_count;
+    struct map keys;  /* of struct expected_key */
+    size_t must_match_count;
 };
 
 __attribute__((format(printf, 2, 3))) static void report_problem(struct verification *v,
@@ -64,7 +64,7 @@ __attribute__((format(printf, 2, 3))) static void report_problem(struct verifica
     va_start(args, format);
     vsnprintf(text.text, sizeof(text.text), format, args);
     va_end(args);
-    v->findings++;
+    v->problem_count++;
     buf_printf(&v->ctl->out, "%s\n", text.text);
 }
 
@@ -90,7 +90,7 @@ static void find_start(struct verification *v, const struct wal_position *list, 
     }
 }
 
-static bool read_log(struct verification *v)
+static bool read_wal(struct verification *v)
 {
     struct disk *disk = v->ctl->env->disk;
     struct wal_position *list = NULL;
@@ -142,11 +142,13 @@ static bool read_database(struct verification *v)
 
 /* ---- both ------------------------------------------------------------------------------------ */
 
+/* Checks that the consistent index lies between the snapshot and the WAL's end, with the right term. Returns true if
+ * that holds and the WAL has applied entries, so that their puts can be checked. */
 static bool compare_indices(struct verification *v)
 {
     raft_index last = v->start.index + v->log.entry_count;
-    const char *received = arena_printf(&v->ctl->arena, "%s/%s", v->snap_dir,
-                                        snap_db_name(&v->ctl->arena, v->start.index));
+    const char *received_db = arena_printf(&v->ctl->arena, "%s/%s", v->snap_dir,
+                                           snap_db_name(&v->ctl->arena, v->start.index));
     if (v->index > last) {
         report_problem(v,
                        "the database has applied entry %" PRIu64
@@ -156,14 +158,14 @@ static bool compare_indices(struct verification *v)
         return false;
     }
     if (v->index < v->start.index) {
-        if (!disk_exists(v->ctl->env->disk, received)) {
+        if (!disk_exists(v->ctl->env->disk, received_db)) {
             report_problem(v,
                            "the database ends with entry %" PRIu64
                            ", but the WAL begins after entry %" PRIu64
                            ": the database is outdated, and the entries in between are lost",
                            v->index, v->start.index);
         }
-        return false; /* if it exists, the next start installs the received database */
+        return false; /* With a database received from the leader, this is no problem: the next start installs it. */
     }
     if (v->index == v->start.index) {
         return false;
@@ -193,23 +195,23 @@ static struct expected_key *expected_key_find(const struct verification *v, stru
 
 /* Records a key, unless a newer entry has already recorded it. Entries are visited newest first. */
 static void note_key(struct verification *v, raft_index index, struct slice key, struct slice value,
-                     bool is_certain)
+                     bool must_match)
 {
     if (key.len == 0 || expected_key_find(v, key) != NULL) {
         return;
     }
     struct expected_key *expected_key = ARENA_NEW(&v->ctl->arena, struct expected_key);
     *expected_key =
-        (struct expected_key){.key = key, .value = value, .index = index, .is_certain = is_certain};
+        (struct expected_key){.key = key, .value = value, .index = index, .must_match = must_match};
     map_insert(&v->keys, &expected_key->node, hash64(0, key));
-    v->certain_count += is_certain;
+    v->must_match_count += must_match;
 }
 
 static void note_put(struct verification *v, raft_index index, const Etcdserverpb__PutRequest *put,
-                     bool is_certain)
+                     bool must_match)
 {
     bool is_plain = put->lease == 0 && !put->ignore_value && !put->ignore_lease;
-    note_key(v, index, pb_bytes(put->key), pb_bytes(put->value), is_certain && is_plain);
+    note_key(v, index, pb_bytes(put->key), pb_bytes(put->value), must_match && is_plain);
 }
 
 /* Records the keys of one branch of a transaction as uncertain, because the branch that was taken is unknown. Returns
@@ -298,7 +300,7 @@ static void compare_rows(struct verification *v)
     }
     bolt_cursor_init(&cursor, bucket);
     enum err err = bolt_cursor_last(&cursor, &item);
-    for (; err == ERR_OK && v->certain_count > 0; err = bolt_cursor_prev(&cursor, &item)) {
+    for (; err == ERR_OK && v->must_match_count > 0; err = bolt_cursor_prev(&cursor, &item)) {
         struct mvcc_row row;
         if (mvcc_row_parse(item.value, &row) != ERR_OK) {
             report_problem(
@@ -307,18 +309,20 @@ static void compare_rows(struct verification *v)
             return;
         }
         struct expected_key *expected_key = expected_key_find(v, row.key);
-        if (expected_key == NULL || !expected_key->is_certain) {
+        if (expected_key == NULL || !expected_key->must_match) {
             continue;
         }
-        expected_key->is_certain = false;
-        v->certain_count--;
+        expected_key->must_match = false;
+        v->must_match_count--;
         if (item.key.len == TOMBSTONE_LEN || !slice_eq(row.value, expected_key->value)) {
             report_key(v, expected_key, "has a different record for it");
         }
     }
 }
 
-static void compare_last(struct verification *v)
+/* Collects the keys of the last applied entries, newest first, until an entry makes earlier puts uncheckable. Then
+ * reports each key that the database lacks or has with another value. */
+static void check_recent_puts(struct verification *v)
 {
     size_t end = (size_t)(v->index - v->start.index);
     size_t begin = end > ENTRIES_MAX ? end - ENTRIES_MAX : 0;
@@ -329,7 +333,7 @@ static void compare_last(struct verification *v)
     for (struct map_node *node = map_any(&v->keys); node != NULL; node = map_any(&v->keys)) {
         const struct expected_key *expected_key = CONTAINER_OF(node, struct expected_key, node);
         map_remove(&v->keys, node);
-        if (expected_key->is_certain) {
+        if (expected_key->must_match) {
             report_key(v, expected_key, "does not have it");
         }
     }
@@ -341,16 +345,16 @@ static void compare_last(struct verification *v)
 static void verify(struct verification *v)
 {
     bool has_database = read_database(v);
-    bool has_log = read_log(v);
-    if (has_database && has_log && compare_indices(v) && !may_have_rejected(v)) {
-        compare_last(v);
+    bool has_wal = read_wal(v);
+    if (has_database && has_wal && compare_indices(v) && !may_have_rejected(v)) {
+        check_recent_puts(v);
     }
-    if (v->findings == 0 && v->log.entry_count == 0) {
+    if (v->problem_count == 0 && v->log.entry_count == 0) {
         buf_printf(&v->ctl->out,
                    "WAL and database are consistent: no entries since the snapshot at %" PRIu64
                    ", applied up to %" PRIu64 "\n",
                    v->start.index, v->index);
-    } else if (v->findings == 0) {
+    } else if (v->problem_count == 0) {
         buf_printf(&v->ctl->out,
                    "WAL and database are consistent: entries %" PRIu64 " to %" PRIu64
                    ", applied up to %" PRIu64 "\n",
@@ -380,6 +384,7 @@ static int verify_run(const struct command_call *call)
     }
     struct utl_lock lock = utl__lock(ctl, call, path);
     enum err err = ERR_OK;
+    /* While another process has the database locked, retry until --timeout. */
     do {
         err = bolt_open(ctl->env->disk, path, &options, &db, &why);
     } while (utl__lock_is_awaited(&lock, err, &why));
@@ -391,7 +396,7 @@ static int verify_run(const struct command_call *call)
     wal_contents_fini(&v.log);
     bolt_read_end(&v.tx);
     bolt_close(&db);
-    return v.findings == 0 ? CTL_OK : CTL_ERROR;
+    return v.problem_count == 0 ? CTL_OK : CTL_ERROR;
 }
 
 const struct command utl__verify_command = {

@@ -3,6 +3,7 @@
 #include "bootstrap/own_host.h"
 #include "config/join.h"
 
+/* Collects the warnings and errors that are logged while the settings are loaded. */
 static void host_on_log(void *ctx, enum log_level level, struct slice line)
 {
     struct recovery_host *host = ctx;
@@ -50,25 +51,27 @@ void recovery_host_close(struct recovery_host *host)
     arena_fini(&host->arena);
 }
 
-/* The address in --join comes first, because the recorded one is outdated if the host has moved. */
+/* Looks for this host's address among the hosts in --join, and else uses the one recorded in the data directory.
+ * --join comes first, because the record is outdated if the host has moved. */
 FALLIBLE recovery_host_find_address(struct recovery_host *host, struct env *env, struct errbuf *why)
 {
     struct config *config = host->config;
     bool needs_host = config->join.count > 0 && config_needs_host(config);
     const char *address = NULL;
     struct arena arena;
-    struct errbuf unlisted = {""};
+    struct errbuf lookup_error = {""};
     arena_init(&arena);
     enum err err =
-        needs_host && own_host_find_listed(config, env, &arena, &address, &unlisted) == ERR_OK
+        needs_host && own_host_find_listed(config, env, &arena, &address, &lookup_error) == ERR_OK
             ? config_set_host(config, address, why)
             : own_host_recall(config, env, why);
     arena_fini(&arena);
     TRY(err);
+    /* Fail if neither had an address, so that the peer URL is still on localhost. */
     if (needs_host &&
         strcmp(config->initial_advertise_peer_urls.items[0].hostname, "localhost") == 0 &&
         address == NULL) {
-        return errf(why, ERR_INVALID, "cannot find this host's address: %s", unlisted.text);
+        return errf(why, ERR_INVALID, "cannot find this host's address: %s", lookup_error.text);
     }
     return ERR_OK;
 }
@@ -103,13 +106,15 @@ FALLIBLE recovery_host_recall_peer_urls(struct recovery_host *host,
                           why);
 }
 
-static FALLIBLE check_urls(const struct url_list *urls, struct env *env, struct errbuf *why)
+static FALLIBLE check_ports_are_free(const struct url_list *urls, struct env *env,
+                                     struct errbuf *why)
 {
     const struct listen_options options = {0};
     for (size_t i = 0; i < urls->count; i++) {
         const struct url *url = &urls->items[i];
         struct listener *probe = NULL;
-        /* Other errors are the server's to report: it may have privileges or addresses that this process lacks. */
+        /* Try to listen, and fail only if the port is in use. Other errors are the server's to report: it may have
+         * privileges or addresses that this process lacks. */
         if (strncmp(url->scheme, "http", 4) == 0 &&
             net_listen(env->net, url->hostname, url->port, &options, NULL, NULL, &probe, NULL) ==
                 ERR_EXISTS) {
@@ -123,6 +128,6 @@ static FALLIBLE check_urls(const struct url_list *urls, struct env *env, struct 
 FALLIBLE recovery_host_check_ports(const struct recovery_host *host, struct env *env,
                                    struct errbuf *why)
 {
-    TRY(check_urls(&host->config->listen_client_urls, env, why));
-    return check_urls(&host->config->listen_peer_urls, env, why);
+    TRY(check_ports_are_free(&host->config->listen_client_urls, env, why));
+    return check_ports_are_free(&host->config->listen_peer_urls, env, why);
 }

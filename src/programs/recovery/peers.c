@@ -1,3 +1,9 @@
+/* recovery_peers_survey() works in three steps. A "contact" is one peer URL, and a "peer" is one member.
+ *
+ * 1. GET /members from each known peer URL, while a survey of the client URLs runs. Each new peer URL in a response
+ *    becomes a contact too.
+ * 2. Find the revision of each contact that has responded.
+ * 3. Merge the contacts into one peer for each member ID. */
 #include "programs/recovery/peers.h"
 
 #include "bootstrap/join_contact.h"
@@ -7,10 +13,11 @@
 #include "codec/json/json.h"
 #include "programs/survey/survey.h"
 
-/* A member that takes longer counts as silent. That allows for a DNS look-up and a TLS handshake on a slow link. */
-#define RESPONSE_NS (5 * NS_PER_SEC)
+/* A member that takes longer counts as unresponsive. That allows for a DNS look-up and a TLS handshake on a slow
+ * link. */
+#define RESPONSE_TIMEOUT_NS (5 * NS_PER_SEC)
 /* A member reads its whole database for a hash. After this time, its revision stays unknown. */
-#define HASH_NS (120 * NS_PER_SEC)
+#define HASH_TIMEOUT_NS (120 * NS_PER_SEC)
 #define RESPONSE_LEN_MAX ((size_t)1 << 20)
 /* Beyond this many peer URLs, the survey fails. That is eight for each member of the largest cluster. */
 #define CONTACTS_MAX 512
@@ -34,8 +41,8 @@ struct peer_survey {
     const struct survey_result *result; /* of client_survey, once it is done */
     struct contact contacts[CONTACTS_MAX];
     size_t count;
-    bool is_truncated;
-    size_t pending;
+    bool is_truncated; /* There were more than CONTACTS_MAX URLs. */
+    size_t pending;    /* fetches in flight, plus 1 until client_survey is done */
 };
 
 static bool has_url(const struct member_urls *urls, const char *url)
@@ -71,9 +78,9 @@ static void start_fetch(struct contact *contact, struct http_fetch_options optio
 
 /* ---- member lists ---------------------------------------------------------------------------- */
 
-static void add_members(struct peer_survey *survey, const struct member_set *members);
+static void add_member_contacts(struct peer_survey *survey, const struct member_set *members);
 
-static void name_contact(struct contact *contact, const struct member *member)
+static void set_contact_member(struct contact *contact, const struct member *member)
 {
     contact->peer.id = member->id;
     contact->peer.name = arena_printf(&contact->survey->arena, "%s", member->name);
@@ -89,6 +96,7 @@ static void contact_on_members(struct http_fetch *fetch, const struct http_fetch
     contact->fetch = NULL;
     survey->pending--;
     contact->members = peer_members_read(fetch, response, &survey->arena, &peer->cluster_id);
+    /* The error is cleared below if the returned list has a member with this URL. */
     peer->error =
         arena_printf(&survey->arena, "%s",
                      response->err == ERR_OK ? "the server there is not a member" : response->why);
@@ -98,15 +106,16 @@ static void contact_on_members(struct http_fetch *fetch, const struct http_fetch
     for (size_t i = 0; i < member_set_count(contact->members); i++) {
         const struct member *member = member_set_at(contact->members, i);
         if (has_url(&member->peer_urls, peer->url)) {
-            name_contact(contact, member);
+            set_contact_member(contact, member);
             peer->members = contact->members;
             peer->error = NULL;
         }
     }
-    add_members(survey, contact->members);
+    add_member_contacts(survey, contact->members);
 }
 
-/* `member` is NULL for a URL from the settings. */
+/* Adds a contact and requests its member list, unless the URL has one already. `member` is the member that the URL
+ * belongs to, or NULL if that is unknown. */
 static void add_contact(struct peer_survey *survey, const char *url, const struct member *member)
 {
     struct contact *contact = survey->contacts;
@@ -123,15 +132,15 @@ static void add_contact(struct peer_survey *survey, const char *url, const struc
         contact->peer.url = arena_printf(&survey->arena, "%s", url);
         contact->peer.is_own = is_own_url(survey->config, url);
         start_fetch(contact, (struct http_fetch_options){.target = "/members",
-                                                         .total_ns = RESPONSE_NS,
+                                                         .total_ns = RESPONSE_TIMEOUT_NS,
                                                          .done = contact_on_members});
     }
     if (member != NULL && contact->peer.id == 0) {
-        name_contact(contact, member);
+        set_contact_member(contact, member);
     }
 }
 
-static void add_members(struct peer_survey *survey, const struct member_set *members)
+static void add_member_contacts(struct peer_survey *survey, const struct member_set *members)
 {
     for (size_t i = 0; i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
@@ -175,6 +184,7 @@ static void peers_on_survey(void *ctx, const struct survey_result *result)
     }
 }
 
+/* Starts a survey of the --join endpoints and of the first client URL of each known member, if there are any. */
 static FALLIBLE start_client_survey(struct peer_survey *survey, struct env *env, struct loop *loop,
                                     const struct member_set *known, struct errbuf *why)
 {
@@ -204,7 +214,7 @@ static FALLIBLE start_client_survey(struct peer_survey *survey, struct env *env,
     TRY(join_set_credentials(config, env->disk, &survey->arena, &password, &options, why));
     TRY(surveyor_new(env, loop, &options, &survey->surveyor, why));
     const struct survey_options request = {
-        .timeout_ns = RESPONSE_NS, .done = peers_on_survey, .ctx = survey};
+        .timeout_ns = RESPONSE_TIMEOUT_NS, .done = peers_on_survey, .ctx = survey};
     survey->client_survey = survey_start(survey->surveyor, &request);
     survey->pending++;
     return ERR_OK;
@@ -243,7 +253,7 @@ static void find_revision(struct contact *contact)
     }
     start_fetch(contact, (struct http_fetch_options){.target = "/members/hashkv",
                                                      .body = SLICE("{}"),
-                                                     .total_ns = HASH_NS,
+                                                     .total_ns = HASH_TIMEOUT_NS,
                                                      .done = contact_on_hash});
 }
 
@@ -283,17 +293,17 @@ static void list_peers(struct peer_survey *survey)
             continue;
         }
         peer.has_quorum = peer.error == NULL && has_quorum(survey, &peer);
-        size_t at = 0;
-        while (at < out->count && out->items[at].id != peer.id) {
-            at++;
+        size_t index = 0;
+        while (index < out->count && out->items[index].id != peer.id) {
+            index++;
         }
-        if (at == out->count) {
+        if (index == out->count) {
             out->items[out->count++] = peer;
             continue;
         }
-        bool is_own = out->items[at].is_own || peer.is_own;
-        out->items[at] = out->items[at].error == NULL ? out->items[at] : peer;
-        out->items[at].is_own = is_own;
+        bool is_own = out->items[index].is_own || peer.is_own;
+        out->items[index] = out->items[index].error == NULL ? out->items[index] : peer;
+        out->items[index].is_own = is_own;
     }
 }
 
@@ -319,7 +329,7 @@ FALLIBLE recovery_peers_survey(struct env *env, struct loop *loop, const struct 
     http_client_use_source(survey->http, config_local_address(config));
     loop_turn(loop, false); /* refresh the loop's clock, which is stale after a long copy */
     TRY(start_client_survey(survey, env, loop, known, why));
-    add_members(survey, known);
+    add_member_contacts(survey, known);
     add_initial_cluster(survey);
     await_responses(survey, loop);
     if (survey->is_truncated) {

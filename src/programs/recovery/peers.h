@@ -38,7 +38,8 @@ struct recovery_peers {
 };
 
 /* Contacts `known`, the hosts in the settings, and every member that one of them lists. It fails only if this host's
- * TLS files or credentials cannot be read. Call recovery_peers_fini() also after an error. */
+ * TLS files or credentials cannot be read, or if there are too many peer URLs. Call recovery_peers_fini() also after
+ * an error. */
 FALLIBLE recovery_peers_survey(struct env *env, struct loop *loop, const struct config *config,
                                const struct member_set *known, struct recovery_peers *out,
                                struct errbuf *why);

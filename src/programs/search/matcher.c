@@ -14,11 +14,11 @@
 #define STACK_BYTES_MAX ((size_t)64 * 1024 * 1024)
 #define STACK_BYTES_MIN ((size_t)32 * 1024)
 
-/* PCRE2_MATCH_INVALID_UTF is slower, and in PCRE2 10.42 it misses matches of \D, \S and \W. Only lines
- * that need it use it. */
+/* One pattern, compiled twice. Only lines with invalid UTF-8 use PCRE2_MATCH_INVALID_UTF, because it is slower, and
+ * in PCRE2 10.42 it misses matches of \D, \S and \W. */
 struct pattern {
-    pcre2_code *for_valid;
-    pcre2_code *for_invalid;
+    pcre2_code *for_valid_utf8;
+    pcre2_code *for_invalid_utf8;
 };
 
 struct matcher {
@@ -29,17 +29,18 @@ struct matcher {
     pcre2_jit_stack *stack; /* It is NULL where PCRE2 has no JIT compiler. */
     /* State of the match in progress. */
     uint64_t budget;
-    size_t position;
+    size_t position; /* the offset in the line at the last charge_step() */
 };
 
-/* PCRE2 calls this before each item of the pattern. */
+/* Charges one step and the bytes passed over to the budget, and aborts the match when the budget is used up. PCRE2
+ * calls this before each item of the pattern. */
 static int charge_step(pcre2_callout_block *block, void *ctx)
 {
     struct matcher *matcher = ctx;
-    size_t now = block->current_position;
-    uint64_t cost =
-        STEP_COST + (now > matcher->position ? now - matcher->position : matcher->position - now);
-    matcher->position = now;
+    size_t position = block->current_position;
+    uint64_t cost = STEP_COST + (position > matcher->position ? position - matcher->position
+                                                              : matcher->position - position);
+    matcher->position = position;
     matcher->budget -= MIN(cost, matcher->budget);
     return matcher->budget == 0 ? PCRE2_ERROR_CALLOUT : 0;
 }
@@ -64,6 +65,7 @@ static FALLIBLE compile(struct buf *source, uint32_t flags, pcre2_code **out, st
     return ERR_OK;
 }
 
+/* Appends the pattern in PCRE2 syntax, with the anchors for a whole line or a whole word. */
 static FALLIBLE translate(const struct matcher_options *options, struct slice text, struct buf *out,
                           struct errbuf *why)
 {
@@ -103,11 +105,11 @@ static FALLIBLE add_pattern(struct matcher *matcher, const struct matcher_option
                      (is_utf8 ? PCRE2_UTF | PCRE2_UCP : PCRE2_NEVER_UTF);
     enum err err = translate(options, text, &source, why);
     if (err == ERR_OK) {
-        err = compile(&source, flags, &pattern->for_valid, why);
+        err = compile(&source, flags, &pattern->for_valid_utf8, why);
     }
     if (err == ERR_OK) {
         err = compile(&source, flags | (is_utf8 ? PCRE2_MATCH_INVALID_UTF : 0),
-                      &pattern->for_invalid, why);
+                      &pattern->for_invalid_utf8, why);
     }
     buf_fini(&source);
     return err;
@@ -158,8 +160,8 @@ void matcher_free(struct matcher **matcher)
         return;
     }
     for (size_t i = 0; i < old->count; i++) {
-        pcre2_code_free(old->patterns[i].for_valid);
-        pcre2_code_free(old->patterns[i].for_invalid);
+        pcre2_code_free(old->patterns[i].for_valid_utf8);
+        pcre2_code_free(old->patterns[i].for_invalid_utf8);
     }
     pcre2_match_context_free(old->context);
     pcre2_match_data_free(old->data);
@@ -177,7 +179,7 @@ FALLIBLE matcher_find(struct matcher *matcher, struct slice line, uint64_t *budg
     for (size_t i = 0; i < matcher->count && result == PCRE2_ERROR_NOMATCH; i++) {
         const struct pattern *pattern = &matcher->patterns[i];
         matcher->position = 0;
-        result = pcre2_match(is_valid ? pattern->for_valid : pattern->for_invalid,
+        result = pcre2_match(is_valid ? pattern->for_valid_utf8 : pattern->for_invalid_utf8,
                              line.len == 0 ? (PCRE2_SPTR) "" : line.data, line.len, 0,
                              is_valid ? PCRE2_NO_UTF_CHECK : 0, matcher->data, matcher->context);
     }

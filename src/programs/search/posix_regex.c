@@ -1,16 +1,18 @@
+/* Translates in one pass from left to right. Each add_*() function appends the PCRE2 form of one construct to `out`.
+ * An "atom" is what a quantifier repeats: a character, a bracket expression or a group. */
 #include "programs/search/posix_regex.h"
 
 #define GROUPS_DEPTH_MAX 64
 #define NO_ATOM SIZE_MAX
 
 struct translation {
-    struct slice rest;
+    struct slice rest; /* the part of the pattern that is not translated yet */
     bool is_extended;
     struct buf *out;
     struct errbuf *why;
     size_t atom;      /* the offset in `out` of what a quantifier would repeat, or NO_ATOM */
     bool is_repeated; /* The atom already has a quantifier. */
-    bool is_first;    /* The current alternative is still empty. */
+    bool is_alternative_empty;       /* The current alternative is still empty. */
     size_t groups[GROUPS_DEPTH_MAX]; /* the offsets in `out` of the open groups */
     size_t depth;
 };
@@ -45,7 +47,7 @@ void posix_regex_quote(struct slice text, struct buf *out)
     }
 }
 
-static bool accept(struct translation *t, const char *text)
+static bool skip_if_next(struct translation *t, const char *text)
 {
     bool is_next = slice_starts(t->rest, slice_str(text));
     t->rest = slice_skip(t->rest, is_next ? strlen(text) : 0);
@@ -63,7 +65,7 @@ static void begin_atom(struct translation *t)
 {
     t->atom = t->out->len;
     t->is_repeated = false;
-    t->is_first = false;
+    t->is_alternative_empty = false;
 }
 
 static void add_literal(struct translation *t, uint8_t byte)
@@ -75,14 +77,16 @@ static void add_literal(struct translation *t, uint8_t byte)
     append_literal(byte, t->out);
 }
 
-static void add_anchor(struct translation *t, const char *text)
+/* Appends something that a quantifier cannot repeat: an anchor, "(" or "|". */
+static void add_non_atom(struct translation *t, const char *text)
 {
     buf_append_str(t->out, text);
     t->atom = NO_ATOM;
-    t->is_first = false;
+    t->is_alternative_empty = false;
 }
 
-/* POSIX reads `a+?` as `(a+)?`, whereas PCRE2 would read a lazy `+`. */
+/* Appends a quantifier. An atom that already has one is first wrapped in "(?:...)", because POSIX reads `a+?` as
+ * `(a+)?`, whereas PCRE2 would read a lazy `+`. */
 static FALLIBLE add_quantifier(struct translation *t, const char *text)
 {
     if (t->atom == NO_ATOM) {
@@ -110,7 +114,7 @@ static FALLIBLE add_interval(struct translation *t)
         commas += next_byte(t) == ',';
     }
     size_t len = start.len - t->rest.len;
-    bool is_closed = accept(t, t->is_extended ? "}" : "\\}");
+    bool is_closed = skip_if_next(t, t->is_extended ? "}" : "\\}");
     if (!is_closed && t->is_extended) {
         /* GNU grep takes such a brace literally, which helps to search JSON. */
         t->rest = start;
@@ -135,26 +139,28 @@ static FALLIBLE add_named_class(struct translation *t)
         buf_append_byte(t->out, next_byte(t));
     }
     buf_append_str(t->out, ":]");
-    return accept(t, ":]") ? ERR_OK
-                           : errf(t->why, ERR_INVALID,
-                                  "the regular expression has an invalid character class name");
+    return skip_if_next(t, ":]")
+               ? ERR_OK
+               : errf(t->why, ERR_INVALID,
+                      "the regular expression has an invalid character class name");
 }
 
 /* Translates what follows the opening bracket. A backslash is an ordinary character there. */
 static FALLIBLE add_brackets(struct translation *t)
 {
     begin_atom(t);
-    buf_append_str(t->out, accept(t, "^") ? "[^" : "[");
-    for (bool is_first = true; is_first || !accept(t, "]"); is_first = false) {
+    buf_append_str(t->out, skip_if_next(t, "^") ? "[^" : "[");
+    /* A "]" in the first position is a literal. */
+    for (bool is_first = true; is_first || !skip_if_next(t, "]"); is_first = false) {
         if (t->rest.len == 0) {
             return errf(t->why, ERR_INVALID, "unmatched [");
         }
-        if (accept(t, "[.") || accept(t, "[=")) {
+        if (skip_if_next(t, "[.") || skip_if_next(t, "[=")) {
             return errf(
                 t->why, ERR_INVALID,
                 "POSIX collating symbols [. .] and equivalence classes [= =] are not supported");
         }
-        if (accept(t, "[:")) {
+        if (skip_if_next(t, "[:")) {
             TRY(add_named_class(t));
         } else if (is_one_of(t->rest.data[0], "-:")) {
             /* A bare colon lets PCRE2 reject [:space:] without its outer brackets, as grep does. */
@@ -178,8 +184,8 @@ static FALLIBLE add_operator(struct translation *t, uint8_t byte)
         if (byte == '(') {
             t->groups[t->depth++] = t->out->len;
         }
-        add_anchor(t, byte == '(' ? "(" : "|");
-        t->is_first = true;
+        add_non_atom(t, byte == '(' ? "(" : "|");
+        t->is_alternative_empty = true;
     } else if (byte == ')' && t->depth > 0) {
         begin_atom(t);
         t->atom = t->groups[--t->depth];
@@ -187,6 +193,7 @@ static FALLIBLE add_operator(struct translation *t, uint8_t byte)
     } else if (byte == ')' && !t->is_extended) {
         return errf(t->why, ERR_INVALID, "unmatched \\)");
     } else if (byte == ')' || (t->atom == NO_ATOM && !t->is_extended)) {
+        /* An unmatched ")" is a literal, and so is a basic expression's quantifier without an atom. */
         add_literal(t, byte);
     } else {
         return byte == '{' ? add_interval(t) : add_quantifier(t, byte == '+' ? "+" : "?");
@@ -209,11 +216,11 @@ static FALLIBLE add_escape(struct translation *t)
         buf_printf(t->out, "\\%s%c", is_digit(byte) ? "g{" : "", byte);
         buf_append_str(t->out, is_digit(byte) ? "}" : "");
     } else if (is_one_of(byte, "bB")) {
-        add_anchor(t, byte == 'b' ? "\\b" : "\\B");
+        add_non_atom(t, byte == 'b' ? "\\b" : "\\B");
     } else if (is_one_of(byte, "<>")) {
-        add_anchor(t, byte == '<' ? "\\b(?=\\w)" : "\\b(?<=\\w)");
+        add_non_atom(t, byte == '<' ? "\\b(?=\\w)" : "\\b(?<=\\w)");
     } else if (is_one_of(byte, "`'")) {
-        add_anchor(t, byte == '`' ? "^" : "$");
+        add_non_atom(t, byte == '`' ? "^" : "$");
     } else if (is_alphanumeric(byte)) {
         return errf(t->why, ERR_INVALID, "\\%c is not POSIX syntax; use -P for Perl syntax", byte);
     } else {
@@ -228,6 +235,7 @@ static bool is_at_end_of_alternative(const struct translation *t)
            slice_starts(t->rest, SLICE("\\|"));
 }
 
+/* Translates the next construct. In a basic expression, * ^ $ are literals where they cannot be operators. */
 static FALLIBLE add_next(struct translation *t)
 {
     uint8_t byte = next_byte(t);
@@ -243,10 +251,10 @@ static FALLIBLE add_next(struct translation *t)
     if (byte == '*' && (t->is_extended || t->atom != NO_ATOM)) {
         return add_quantifier(t, "*");
     }
-    if (byte == '^' && (t->is_extended || t->is_first)) {
-        add_anchor(t, "^");
+    if (byte == '^' && (t->is_extended || t->is_alternative_empty)) {
+        add_non_atom(t, "^");
     } else if (byte == '$' && (t->is_extended || is_at_end_of_alternative(t))) {
-        add_anchor(t, "$");
+        add_non_atom(t, "$");
     } else if (byte == '.') {
         begin_atom(t);
         buf_append_byte(t->out, '.');
@@ -264,7 +272,7 @@ FALLIBLE posix_regex_translate(struct slice pattern, bool is_extended, struct bu
                             .out = out,
                             .why = why,
                             .atom = NO_ATOM,
-                            .is_first = true};
+                            .is_alternative_empty = true};
     while (t.rest.len > 0) {
         TRY(add_next(&t));
     }

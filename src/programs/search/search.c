@@ -1,8 +1,20 @@
+/* Searches a key line by line: first its name, then its value.
+ *
+ * YAML hides some text in escapes or base64. To make that text searchable, decode_value() inserts it after the YAML
+ * line, as lines whose first byte is a marker (enum decode_marker):
+ *
+ *     password: aHVudGVyMg==         a plain line, which has no marker
+ *     <DECODE_NAME>password          the field's name, which only labels hits
+ *     <DECODE_SECRET_DATA>hunter2    a marked line; its marker is DECODE_ORIGINAL unless it is the data of a Secret
+ *
+ * A marked line has the line number of the plain line before it. The key name, and the lines of a value that is not
+ * decoded, are plain lines. */
 #include "programs/search/search.h"
 
 #include "base/text/utf8.h"
 #include "programs/decode/decode.h"
 
+/* Each byte of a value adds this to the key's work budget. */
 #define WORK_PER_BYTE 64
 
 FALLIBLE search_init(struct search *search, const struct search_options *options,
@@ -16,21 +28,22 @@ void search_fini(struct search *search)
 {
     matcher_free(&search->matcher);
     buf_fini(&search->decoded);
-    buf_fini(&search->labeled);
+    buf_fini(&search->labeled_line);
 }
 
 void search_begin(struct search *search, struct slice key, struct slice value)
 {
     search->key = key;
     search->value = value;
-    search->text = search->rest = SLICE_EMPTY;
-    search->next_line = search->options.in_keys ? 0 : 1;
+    search->checked_text = search->unread = SLICE_EMPTY;
+    search->next_line_number = search->options.in_keys ? 0 : 1;
     search->budget = SEARCH_KEY_WORK_MAX;
     search->is_truncated = search->is_decoded = false;
     search->is_masked = search->is_encrypted = false;
 }
 
-static void open_value(struct search *search)
+/* Chooses whether the stored or the decoded value is searched, and makes it the unread text. */
+static void load_value(struct search *search)
 {
     const struct decode_options options = {.show_secrets = search->options.show_secrets,
                                            .with_raw_text = true};
@@ -41,75 +54,84 @@ static void open_value(struct search *search)
     search->is_decoded = result.is_masked || (is_object && !search->options.is_raw);
     search->is_masked = result.is_masked;
     search->is_encrypted = result.kind == DECODE_ENCRYPTED;
-    search->text = search->rest = search->is_decoded ? buf_slice(&search->decoded) : search->value;
+    search->checked_text = search->unread =
+        search->is_decoded ? buf_slice(&search->decoded) : search->value;
     search->is_truncated = search->is_decoded && result.is_truncated;
-    search->budget += WORK_PER_BYTE * search->text.len;
+    search->budget += WORK_PER_BYTE * search->checked_text.len;
 }
 
-/* Returns the decode_marker of the next line, or 0. */
+/* Returns the marker of the next unread line, or 0 if that line is plain or there is none. */
 static uint8_t peek_marker(const struct search *search)
 {
     bool is_marked =
-        search->is_decoded && search->rest.len > 0 && search->rest.data[0] <= DECODE_NAME;
-    return is_marked ? search->rest.data[0] : 0;
+        search->is_decoded && search->unread.len > 0 && search->unread.data[0] <= DECODE_NAME;
+    /* The markers are the bytes 1 to DECODE_NAME, which YAML never contains. */
+    return is_marked ? search->unread.data[0] : 0;
 }
 
-/* Reads the next line to search, or returns false after the last. An "original" is a line of text that the YAML
- * hides in escapes or base64 (decode_options.with_raw_text); it has the number of its YAML line. */
-static bool next_line(struct search *search, struct search_hit *out, uint8_t *marker_out)
+/* Consumes the next line to search, or returns false after the last. *marker_out is 0 for a plain line. */
+static bool read_line(struct search *search, struct search_hit *out, uint8_t *marker_out)
 {
     *out = (struct search_hit){.line = search->key};
     *marker_out = 0;
-    if (search->next_line == 0) {
-        search->next_line++;
+    /* Line 0 is the key name. */
+    if (search->next_line_number == 0) {
+        search->next_line_number++;
         return true;
     }
-    if (search->next_line == 1 && search->options.in_values) {
-        open_value(search);
+    if (search->next_line_number == 1 && search->options.in_values) {
+        load_value(search);
     }
     if (peek_marker(search) == DECODE_NAME) {
-        search->rest = slice_split(slice_skip(search->rest, 1), '\n', &search->name);
+        search->unread = slice_split(slice_skip(search->unread, 1), '\n', &search->field_name);
     }
     *marker_out = peek_marker(search);
-    out->line_number = *marker_out != 0 ? search->next_line - 1 : search->next_line++;
-    if (search->rest.len == 0) {
+    out->line_number = *marker_out != 0 ? search->next_line_number - 1 : search->next_line_number++;
+    if (search->unread.len == 0) {
         return false;
     }
-    search->rest = slice_split(slice_skip(search->rest, *marker_out != 0), '\n', &out->line);
+    /* Skip the marker byte, if there is one, and take the line. */
+    search->unread = slice_split(slice_skip(search->unread, *marker_out != 0), '\n', &out->line);
     return true;
 }
 
-static void add_label(struct search *search, struct search_hit *hit)
+/* Rewrites a hit in a marked line as "FIELD (decoded): TEXT", and shifts its span accordingly. */
+static void prefix_field_name(struct search *search, struct search_hit *hit)
 {
-    buf_reset(&search->labeled);
-    buf_append_slice(&search->labeled, search->name);
-    buf_append_str(&search->labeled, " (decoded): ");
-    hit->span.start += search->labeled.len;
-    hit->span.end += search->labeled.len;
-    buf_append_slice(&search->labeled, hit->line);
-    hit->line = buf_slice(&search->labeled);
+    buf_reset(&search->labeled_line);
+    buf_append_slice(&search->labeled_line, search->field_name);
+    buf_append_str(&search->labeled_line, " (decoded): ");
+    hit->span.start += search->labeled_line.len;
+    hit->span.end += search->labeled_line.len;
+    buf_append_slice(&search->labeled_line, hit->line);
+    hit->line = buf_slice(&search->labeled_line);
 }
 
-/* Returns true if the line is a hit. An original is skipped if its YAML line has already matched, unless it is
- * Secret data, whose base64 is unreadable. An inverted search selects a YAML line only if none of its originals
- * matches either. */
-static bool is_hit(struct search *search, struct search_hit *hit, uint8_t marker, bool matches)
+/* Remembers the last plain line and whether it matched. Returns true if *hit, which it may rewrite, is to be
+ * reported:
+ *
+ * - A plain line is reported if it matches.
+ * - A marked line is reported if it matches and its plain line did not. If the plain line did match, only the data
+ *   of a Secret is reported as well, because its base64 is unreadable.
+ * - An inverted search reports a plain line after its last marked line, if none of these lines has matched. */
+static bool track_line_and_select(struct search *search, struct search_hit *hit, uint8_t marker,
+                                  bool matches)
 {
     if (marker == 0) {
-        search->shown = *hit;
-        search->has_shown_matched = matches;
+        search->plain_line = *hit;
+        search->has_plain_line_matched = matches;
     }
     if (search->options.is_inverted) {
-        search->has_shown_matched |= matches;
-        *hit = search->shown;
-        return !search->has_shown_matched && peek_marker(search) == 0;
+        search->has_plain_line_matched |= matches;
+        *hit = search->plain_line;
+        return !search->has_plain_line_matched && peek_marker(search) == 0;
     }
     if (marker == 0) {
         return matches;
     }
-    bool is_selected = search->has_shown_matched ? marker == DECODE_SECRET_DATA : matches;
+    bool is_selected = search->has_plain_line_matched ? marker == DECODE_SECRET_DATA : matches;
     if (is_selected) {
-        add_label(search, hit);
+        prefix_field_name(search, hit);
     }
     return is_selected;
 }
@@ -118,18 +140,18 @@ FALLIBLE search_next(struct search *search, struct search_hit *out, struct errbu
 {
     struct search_hit hit;
     uint8_t marker;
-    while (next_line(search, &hit, &marker)) {
-        uint64_t budget = search->budget;
+    while (read_line(search, &hit, &marker)) {
+        uint64_t budget_before = search->budget;
         enum err err = matcher_find(search->matcher, hit.line, &search->budget, &hit.span);
-        search->work += budget - search->budget;
+        search->work += budget_before - search->budget;
         if (err == ERR_TOO_LARGE) {
             search->work += search->budget;
             return errf(why, err,
                         "the regular expression needs too much backtracking; simplify it");
         }
-        if (is_hit(search, &hit, marker, err == ERR_OK)) {
+        if (track_line_and_select(search, &hit, marker, err == ERR_OK)) {
             /* One binary entry does not make the other lines of an object binary. */
-            search->text = search->is_decoded ? hit.line : search->text;
+            search->checked_text = search->is_decoded ? hit.line : search->checked_text;
             *out = hit;
             return ERR_OK;
         }
@@ -142,6 +164,6 @@ FALLIBLE search_next(struct search *search, struct search_hit *out, struct errbu
 
 bool search_is_binary(const struct search *search)
 {
-    struct slice text = search->text;
+    struct slice text = search->checked_text;
     return text.len > 0 && (memchr(text.data, 0, text.len) != NULL || !utf8_valid(text));
 }

@@ -43,17 +43,18 @@ struct search {
     struct matcher *matcher;
     struct slice key;
     struct slice value;
-    struct buf decoded;
-    bool is_decoded;
-    struct search_hit shown; /* the last line that was not an original */
-    bool has_shown_matched;
-    struct slice name;  /* of the field whose originals follow */
-    struct buf labeled; /* the line of a hit in an original */
-    struct slice text;  /* the stored value, or the last hit in its decoded form */
-    struct slice rest;
-    uint64_t next_line;
-    uint64_t budget;
-    bool is_truncated;
+    struct buf decoded;           /* the output of decode_value() */
+    bool is_decoded;              /* `decoded` is searched instead of `value`. */
+    struct search_hit plain_line; /* the last line without a marker; see search.c */
+    bool has_plain_line_matched;  /* In an inverted search, its marked lines count too. */
+    struct slice field_name;      /* from the last DECODE_NAME line */
+    struct buf labeled_line;      /* "FIELD (decoded): TEXT", for a hit in a marked line */
+    /* for search_is_binary(): the stored value, or the last hit in `decoded` */
+    struct slice checked_text;
+    struct slice unread;       /* the lines of the value that remain to be searched */
+    uint64_t next_line_number; /* of the next plain line; 0: the key name is next */
+    uint64_t budget;           /* the work that this key may still take */
+    bool is_truncated;         /* `decoded` lacks the end of the value. */
 };
 
 /* The errors are those of matcher_new(). search_fini() is safe after an error. */

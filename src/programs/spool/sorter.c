@@ -11,6 +11,7 @@ struct pending {
     size_t index;             /* position in the run, because qsort(3) is not stable */
 };
 
+/* The position in one run during a merge. CONSUMED: `entry` must be read next; LOADED: it is valid. */
 struct cursor {
     struct spool_reader reader;
     struct spool_entry entry;
@@ -112,6 +113,7 @@ static void open_cursors(struct sorter *sorter, size_t first)
     }
 }
 
+/* One merge pass: merges each group of SORTER_FAN_IN runs into one run of the new spool `runs`. */
 static FALLIBLE merge_groups(struct sorter *sorter, struct spool *runs, struct buf *run_ends,
                              struct errbuf *why)
 {
@@ -151,7 +153,7 @@ FALLIBLE sorter_finish(struct sorter *sorter, struct errbuf *why)
 
 FALLIBLE sorter_next(struct sorter *sorter, struct spool_entry *out, struct errbuf *why)
 {
-    struct cursor *least = NULL;
+    struct cursor *smallest = NULL;
     for (size_t i = 0; i < sorter->cursor_count; i++) {
         struct cursor *cursor = &sorter->cursors[i];
         if (cursor->state == CURSOR_CONSUMED) {
@@ -162,14 +164,14 @@ FALLIBLE sorter_next(struct sorter *sorter, struct spool_entry *out, struct errb
             cursor->state = err == ERR_OK ? CURSOR_LOADED : CURSOR_DONE;
         }
         if (cursor->state == CURSOR_LOADED &&
-            (least == NULL || slice_cmp(cursor->entry.key, least->entry.key) < 0)) {
-            least = cursor;
+            (smallest == NULL || slice_cmp(cursor->entry.key, smallest->entry.key) < 0)) {
+            smallest = cursor;
         }
     }
-    if (least == NULL) {
+    if (smallest == NULL) {
         return ERR_EOF;
     }
-    least->state = CURSOR_CONSUMED;
-    *out = least->entry;
+    smallest->state = CURSOR_CONSUMED;
+    *out = smallest->entry;
     return ERR_OK;
 }

@@ -77,22 +77,23 @@ void spool_reader_fini(struct spool_reader *reader)
     buf_fini(&reader->window);
 }
 
-/* Makes the next `len` bytes available in the window. */
-static FALLIBLE fill(struct spool_reader *reader, uint64_t len, struct errbuf *why)
+/* Makes the next `len` bytes available in the window, and reads up to READ_LEN more. They come from the file, and
+ * beyond its end from the spool's tail in memory. */
+static FALLIBLE fill_window(struct spool_reader *reader, uint64_t len, struct errbuf *why)
 {
     const struct spool *spool = reader->spool;
     struct buf *window = &reader->window;
-    if (window->len - reader->at >= len) {
+    if (window->len - reader->window_pos >= len) {
         return ERR_OK;
     }
-    buf_consume(window, reader->at);
-    reader->at = 0;
-    uint64_t left = reader->end - reader->offset;
+    buf_consume(window, reader->window_pos);
+    reader->window_pos = 0;
+    uint64_t remaining = reader->end - reader->offset;
     uint64_t missing = len - window->len;
-    if (missing > left) {
+    if (missing > remaining) {
         return errf(why, ERR_CORRUPT, "data that was spilled to a temporary file is corrupt");
     }
-    size_t count = (size_t)MIN(missing + READ_LEN, left);
+    size_t count = (size_t)MIN(missing + READ_LEN, remaining);
     uint64_t in_file = reader->offset < spool->file_len ? spool->file_len - reader->offset : 0;
     size_t from_file = (size_t)MIN(count, in_file);
     if (from_file > 0) {
@@ -113,17 +114,17 @@ static FALLIBLE fill(struct spool_reader *reader, uint64_t len, struct errbuf *w
 
 FALLIBLE spool_read(struct spool_reader *reader, struct spool_entry *out, struct errbuf *why)
 {
-    if (reader->at == reader->window.len && reader->offset == reader->end) {
+    if (reader->window_pos == reader->window.len && reader->offset == reader->end) {
         return ERR_EOF;
     }
-    TRY(fill(reader, HEADER_LEN, why));
-    size_t key_len = get_le32(reader->window.data + reader->at);
-    size_t value_len = get_le32(reader->window.data + reader->at + 4);
-    TRY(fill(reader, (uint64_t)HEADER_LEN + key_len + value_len, why));
-    const uint8_t *header = reader->window.data + reader->at;
+    TRY(fill_window(reader, HEADER_LEN, why));
+    size_t key_len = get_le32(reader->window.data + reader->window_pos);
+    size_t value_len = get_le32(reader->window.data + reader->window_pos + 4);
+    TRY(fill_window(reader, (uint64_t)HEADER_LEN + key_len + value_len, why));
+    const uint8_t *header = reader->window.data + reader->window_pos;
     *out = (struct spool_entry){.key = slice_of(header + HEADER_LEN, key_len),
                                 .value = slice_of(header + HEADER_LEN + key_len, value_len),
                                 .number = (int64_t)get_le64(header + 8)};
-    reader->at += HEADER_LEN + key_len + value_len;
+    reader->window_pos += HEADER_LEN + key_len + value_len;
     return ERR_OK;
 }

@@ -34,8 +34,8 @@ struct spool_reader {
     const struct spool *spool;
     uint64_t offset; /* of the first byte that is not in the window */
     uint64_t end;
-    struct buf window;
-    size_t at; /* of the next entry in the window */
+    struct buf window; /* bytes that were read ahead */
+    size_t window_pos; /* of the next entry in the window */
 };
 
 void spool_init(struct spool *spool, const struct spool_options *options);

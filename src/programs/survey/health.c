@@ -1,7 +1,17 @@
+/* health_classify() works in three steps:
+ *
+ * 1. set_leader_and_state() takes the leader and the cluster's preliminary state from the probes.
+ * 2. Each member gets a row (struct health_member), from the probe that shows most about it.
+ * 3. conclude() decides which unreachable members are down, and whether the cluster is degraded or has lost its
+ *    quorum.
+ *
+ * A "link" is a peer connection between two members. A "witness" is a running member whose links show whether
+ * another member is up. */
 #include "programs/survey/health.h"
 
 #include "codec/proto/pb.h"
 
+/* The input of health_classify(), and the result as it is built. */
 struct evidence {
     struct arena *arena;
     const struct health_probe *const *probes;
@@ -58,7 +68,7 @@ void health_links_parse(struct slice metrics, struct health_links *out)
                        (is_zero || add_link(line, SLICE("Remote=\""), out));
         }
     }
-    /* A member with a leader and without any series does not export them, or is alone. */
+    /* If a member has a leader but no active_peers series, it does not export them, or is the only member. */
     out->is_known = is_valid && is_member && (out->count > 0 || !out->has_leader);
 }
 
@@ -92,6 +102,7 @@ static bool has_responded(const struct evidence *evidence, const struct health_p
            !is_foreign(evidence, probe);
 }
 
+/* Returns true if a voter reports no leader in `term` or later, or if a server without a status reports none. */
 static bool has_leaderless_voter(const struct evidence *evidence, uint64_t term)
 {
     for (size_t i = 0; i < evidence->probe_count; i++) {
@@ -106,6 +117,7 @@ static bool has_leaderless_voter(const struct evidence *evidence, uint64_t term)
     return false;
 }
 
+/* Returns true if the probed member has a leader. A learner's claim needs the checks that health.h describes. */
 static bool has_leader(const struct evidence *evidence, const struct health_probe *probe)
 {
     const Etcdserverpb__StatusResponse *status = probe->status;
@@ -182,6 +194,7 @@ static void add_member(struct evidence *evidence, const Etcdserverpb__Member *me
         }
     }
     struct health_member *row = add_row(evidence, member, best, best_relevance > 1);
+    /* A member publishes its client URLs when it first starts. */
     if (evidence->health.is_complete && best_relevance < 2 && member->n_clienturls == 0) {
         row->state = HEALTH_MEMBER_NOT_STARTED;
         row->error = "the member has not started yet";
@@ -198,6 +211,7 @@ static const struct health_member *find_row(const struct health *health, uint64_
     return NULL;
 }
 
+/* Adds a row for a member that is known only by its ID, unless it has one. */
 static void add_unlisted(struct evidence *evidence, uint64_t id, bool is_learner)
 {
     if (id != 0 && find_row(&evidence->health, id) == NULL) {
@@ -257,13 +271,14 @@ static bool is_reached_directly(const struct evidence *evidence, const struct he
     return false;
 }
 
-/* Applies the three rules of health.h. */
+/* Returns true if an unreachable member is down by one of the three rules of health.h. */
 static bool is_down(const struct evidence *evidence, const struct health_member *row)
 {
     const struct health *health = &evidence->health;
     const struct health_member *leader = find_row(health, health->leader);
     uint64_t id = row->member->id;
     bool is_lost = false;
+    /* Rule 1. */
     if (leader != NULL && leader->status != NULL && leader->probe->report != NULL &&
         link_to(leader->probe, id) == LINK_LOST) {
         return true;
@@ -278,9 +293,10 @@ static bool is_down(const struct evidence *evidence, const struct health_member 
         }
         if (link == LINK_LOST) {
             const struct health_links *links = witness->probe->links;
-            bool is_led =
+            bool witness_has_leader =
                 witness->state == HEALTH_MEMBER_OK && (links == NULL || links->has_leader);
-            is_lost = is_lost || is_led ||
+            /* Rule 2, or else rule 3. */
+            is_lost = is_lost || witness_has_leader ||
                       (row->probe != NULL && row->probe->is_refused &&
                        is_reached_directly(evidence, witness));
         }
@@ -288,8 +304,9 @@ static bool is_down(const struct evidence *evidence, const struct health_member 
     return is_lost;
 }
 
-/* A deposed leader may still claim to lead, so the claim with the highest term counts. */
-static void find_leader(struct evidence *evidence)
+/* Sets health->leader, via_proxy and the state: healthy if any responding member has a leader. A deposed leader may
+ * still claim to lead, so the claim with the highest term counts. */
+static void set_leader_and_state(struct evidence *evidence)
 {
     struct health *health = &evidence->health;
     uint64_t term = 0;
@@ -356,7 +373,7 @@ struct health health_classify(struct arena *arena, const Etcdserverpb__MemberLis
     struct health *health = &evidence.health;
     size_t rows_max = (list != NULL ? list->n_members : count) + 1;
     health->members = arena_zalloc(arena, rows_max * sizeof(*health->members));
-    find_leader(&evidence);
+    set_leader_and_state(&evidence);
     for (size_t i = 0; list != NULL && i < list->n_members; i++) {
         add_member(&evidence, list->members[i]);
     }

@@ -12,6 +12,7 @@ struct poller_endpoint *poller_find(const struct poller *poller, struct slice te
     return NULL;
 }
 
+/* Adds the endpoint, unless it is known or invalid, or the table is full. */
 static void add_endpoint(struct poller *poller, const char *text, bool is_given)
 {
     struct arena arena;
@@ -62,7 +63,7 @@ static void poller_on_connection(void *ctx, const char *text, bool is_connected,
 }
 
 /* Fails the first poll whose endpoint is down. Returns false if there is none. */
-static bool fail_one(struct poller *poller)
+static bool fail_first_down_poll(struct poller *poller)
 {
     LIST_FOR_EACH (&poller->polls, node) {
         struct poller_poll *poll = CONTAINER_OF(node, struct poller_poll, link);
@@ -79,10 +80,11 @@ static bool fail_one(struct poller *poller)
     return false;
 }
 
-/* A callback may abort or free other polls, so the search restarts after each one. */
+/* Fails all polls whose endpoint is down. A callback may abort or free other polls, so the search restarts after
+ * each one. */
 static void poller_fail_down(struct task *task)
 {
-    while (fail_one(CONTAINER_OF(task, struct poller, fail_down))) {
+    while (fail_first_down_poll(CONTAINER_OF(task, struct poller, fail_down))) {
     }
 }
 
@@ -121,19 +123,19 @@ void poller_fini(struct poller *poller)
 FALLIBLE poller_learn(struct poller *poller, const Etcdserverpb__MemberListResponse *list,
                       bool may_drop, struct errbuf *why)
 {
-    size_t before = poller->endpoint_count;
-    for (size_t i = before; may_drop && i-- > 0;) {
+    size_t old_count = poller->endpoint_count;
+    for (size_t i = old_count; may_drop && i-- > 0;) {
         if (!poller->endpoints[i].is_given && !is_advertised(list, poller->endpoints[i].text)) {
             drop_endpoint(poller, i);
         }
     }
-    size_t kept = poller->endpoint_count;
+    size_t kept_count = poller->endpoint_count;
     for (size_t i = 0; i < list->n_members; i++) {
         for (size_t url = 0; url < list->members[i]->n_clienturls; url++) {
             add_endpoint(poller, list->members[i]->clienturls[url], false);
         }
     }
-    if (kept == before && poller->endpoint_count == kept) {
+    if (kept_count == old_count && poller->endpoint_count == kept_count) {
         return ERR_OK;
     }
     const char **texts = (const char **)mem_array(poller->endpoint_count + 1, sizeof(*texts));

@@ -1,13 +1,17 @@
-/* Each endpoint gets three requests:
+/* A surveyor keeps the connections and the last member list. A survey is one pass over the cluster, with one probe
+ * for each endpoint. A probe sends its requests as polls (poller.h), and collects the responses in a health_probe.
  *
- * - MemberList. The list that most endpoints return counts, and its endpoints join the survey.
- * - Report, or Status if the server is not etcd.c.
- * - Status with the metadata "hasleader". A member without a leader rejects that before it authenticates
- *   the user, so it is recognized although no login can succeed.
+ * 1. Each probe sends Report (etcd.c's extended Status), or Status if the server is not etcd.c. It also sends Status
+ *    with the metadata "hasleader": a member without a leader rejects that before it authenticates the user, so it
+ *    is recognized although no login can succeed.
+ * 2. Until a member list is known, each probe also sends MemberList. The list that most endpoints return counts, and
+ *    its endpoints get probes too.
+ * 3. A thorough survey sends each health_test to the members that have a leader.
+ * 4. If a member remains unreachable, the others show whether they are connected to it. These "links" come from
+ *    their Report, or else from their /metrics.
+ * 5. When no request is in flight, survey_advance() classifies the members and calls done().
  *
- * A thorough survey then sends each health_test to the members that have a leader.
- *
- * If a member remains unreachable and the others send no Report, their /metrics supply the links. */
+ * "Given" endpoints are those that the user named, as opposed to those learned from the member list. */
 #include "programs/survey/survey.h"
 
 #include "client/cause.h"
@@ -20,7 +24,7 @@
 #define METRICS_LEN_MAX ((size_t)4 * 1024 * 1024)
 /* If a load balancer chooses at random, this many connections miss one of three members in 0.2 % of all cases.
  * A member that is missed is listed as unreachable. */
-#define SPARES_MAX 18
+#define BALANCER_POLLERS_MAX 18
 /* No server assigns this ID, and the look-up succeeds whether the lease exists or not. */
 #define TEST_LEASE_ID INT64_MIN
 
@@ -29,16 +33,18 @@ struct surveyor {
     struct loop *loop;
     struct poller poller;
     struct client_options options;
-    struct poller spares[SPARES_MAX]; /* Each has one more connection to a load balancer. */
-    size_t spare_count;
+    /* Each has one more connection to a load balancer. */
+    struct poller balancer_pollers[BALANCER_POLLERS_MAX];
+    size_t balancer_poller_count;
     struct tls *tls;
     struct http_client *http;
     bool wants_tls;
-    struct buf list; /* the most recent MemberListResponse, or empty */
-    uint64_t cluster_id;
-    size_t survey_count;
+    struct buf list;     /* the most recent MemberListResponse, or empty */
+    uint64_t cluster_id; /* of the last list that a survey chose */
+    size_t survey_count; /* surveys in progress */
 };
 
+/* One health_test request of a probe. */
 struct test {
     struct probe *probe;
     struct poller_poll poll;
@@ -49,25 +55,26 @@ struct probe {
     struct list link;
     struct survey *survey;
     struct poller *poller;
-    struct health_probe seen;
+    struct health_probe observed;
     struct test tests[HEALTH_TEST_COUNT];
     struct poller_poll list_poll;
     const Etcdserverpb__MemberListResponse *list; /* It is NULL until list_poll succeeds. */
     struct poller_poll status_poll;
-    struct poller_poll leader_poll;
+    struct poller_poll leader_poll; /* Status with "hasleader" */
     mono_ns sent_at;
-    struct http_fetch *scrape;
+    struct http_fetch *scrape; /* GET /metrics, while it is in flight */
 };
 
 struct survey {
-    struct surveyor *surveyor;
+    struct surveyor *surveyor; /* NULL once the survey has finished */
     struct survey_options options;
     struct arena arena;
     mono_ns deadline;
     struct list probes;
     size_t probe_count;
+    /* chosen by choose_list(); NULL until one arrives */
     const Etcdserverpb__MemberListResponse *list;
-    struct poller_poll alarm_poll;
+    struct poller_poll alarm_poll; /* sent at most once; its `done` is NULL until then */
     bool has_scraped;
     struct timer halfway;
     struct task advance;
@@ -75,7 +82,7 @@ struct survey {
 };
 
 /* Returns a copy of a message in the survey's arena, or NULL if it is too deeply nested. */
-static void *keep(struct survey *survey, const void *message)
+static void *copy_message(struct survey *survey, const void *message)
 {
     void *copy = NULL;
     enum err err = pb_decode_limits(&survey->arena, ((const ProtobufCMessage *)message)->descriptor,
@@ -84,15 +91,16 @@ static void *keep(struct survey *survey, const void *message)
     return err == ERR_OK ? copy : NULL;
 }
 
-static void wake(struct survey *survey)
+static void schedule_advance(struct survey *survey)
 {
     loop_task_add(survey->surveyor->loop, LOOP_STEP, &survey->advance);
 }
 
-/* Endpoints are dropped only when no survey is in progress, so this finds one. */
+/* Returns the probe's endpoint. It exists, because endpoints are dropped only when no survey is in progress. */
 static struct poller_endpoint *endpoint_of(const struct probe *probe)
 {
-    struct poller_endpoint *endpoint = poller_find(probe->poller, slice_str(probe->seen.endpoint));
+    struct poller_endpoint *endpoint =
+        poller_find(probe->poller, slice_str(probe->observed.endpoint));
     ASSERT(endpoint != NULL);
     return endpoint;
 }
@@ -101,7 +109,7 @@ static void send_poll(struct probe *probe, struct poller_poll *poll, enum method
                       const void *request, client_rpc_fn *done)
 {
     struct survey *survey = probe->survey;
-    *poll = (struct poller_poll){.endpoint = probe->seen.endpoint,
+    *poll = (struct poller_poll){.endpoint = probe->observed.endpoint,
                                  .done = done,
                                  .ctx = probe,
                                  .needs_leader = poll == &probe->leader_poll};
@@ -113,7 +121,7 @@ static void send_poll(struct probe *probe, struct poller_poll *poll, enum method
 /* grpc-go puts this in front of the reason why there is no connection. */
 #define DIAL_ERROR "connection error: desc = \"transport: Error while dialing: "
 
-static const char *reason_of(struct survey *survey, const struct client_result *result)
+static const char *error_text_of(struct survey *survey, const struct client_result *result)
 {
     struct slice reason = slice_str(result->message);
     if (result->status == GRPC_OK || result->status == GRPC_DEADLINE_EXCEEDED) {
@@ -130,8 +138,8 @@ static const char *reason_of(struct survey *survey, const struct client_result *
 static const char *advice_of(const struct probe *probe)
 {
     struct buf text = {0};
-    client_explain_endpoint(client_endpoint(probe->poller->client, slice_str(probe->seen.endpoint)),
-                            &text);
+    client_explain_endpoint(
+        client_endpoint(probe->poller->client, slice_str(probe->observed.endpoint)), &text);
     const char *advice =
         text.len == 0 ? NULL : arena_printf(&probe->survey->arena, "%s", buf_cstr(&text));
     buf_fini(&text);
@@ -142,24 +150,25 @@ static void on_test(void *ctx, const struct client_result *result, void *)
 {
     struct test *test = ctx;
     struct survey *survey = test->probe->survey;
-    struct health_outcome *outcome = &test->probe->seen.tests[test - test->probe->tests];
+    struct health_outcome *outcome = &test->probe->observed.tests[test - test->probe->tests];
     /* Errors that concern the user, and not the service, do not fail the test. */
     bool is_denied =
         result->status == GRPC_PERMISSION_DENIED || result->status == GRPC_UNAUTHENTICATED ||
         result->status == GRPC_INVALID_ARGUMENT || result->status == GRPC_RESOURCE_EXHAUSTED;
     outcome->has_passed = result->status == GRPC_OK;
-    outcome->error = outcome->has_passed || is_denied ? NULL : reason_of(survey, result);
+    outcome->error = outcome->has_passed || is_denied ? NULL : error_text_of(survey, result);
     outcome->took_ns = env_now_mono(survey->surveyor->env) - test->sent_at;
-    wake(survey);
+    schedule_advance(survey);
 }
 
 static void send_test(struct probe *probe, enum health_test which, enum method_id method,
                       const void *request)
 {
     struct test *test = &probe->tests[which];
-    *test = (struct test){.probe = probe,
-                          .poll = {.endpoint = probe->seen.endpoint, .done = on_test, .ctx = test},
-                          .sent_at = env_now_mono(probe->survey->surveyor->env)};
+    *test =
+        (struct test){.probe = probe,
+                      .poll = {.endpoint = probe->observed.endpoint, .done = on_test, .ctx = test},
+                      .sent_at = env_now_mono(probe->survey->surveyor->env)};
     poller_start(probe->poller, &test->poll, method, request, probe->survey->deadline);
 }
 
@@ -189,39 +198,42 @@ static bool shows_alarm(const Etcdserverpb__StatusResponse *status)
 static void on_alarms(void *ctx, const struct client_result *, void *reply)
 {
     struct survey *survey = ((struct probe *)ctx)->survey;
-    survey->result.alarms = reply == NULL ? NULL : keep(survey, reply);
-    wake(survey);
+    survey->result.alarms = reply == NULL ? NULL : copy_message(survey, reply);
+    schedule_advance(survey);
 }
 
+/* Returns false if a learned endpoint responds for another cluster. Given endpoints define the cluster. */
 static bool is_own_cluster(const struct probe *probe, const Etcdserverpb__ResponseHeader *header)
 {
     return endpoint_of(probe)->is_given ||
            header->cluster_id == probe->survey->surveyor->cluster_id;
 }
 
-static void take_status(struct probe *probe, const struct client_result *result,
-                        const Etcdserverpb__StatusResponse *status)
+/* Records a probe's status or its error, and sends the follow-up requests: the tests and the alarm list. */
+static void record_status(struct probe *probe, const struct client_result *result,
+                          const Etcdserverpb__StatusResponse *status)
 {
     struct survey *survey = probe->survey;
-    struct health_probe *seen = &probe->seen;
-    wake(survey);
-    seen->code = result->status;
+    struct health_probe *observed = &probe->observed;
+    schedule_advance(survey);
+    observed->code = result->status;
+    /* Test a member that has a leader, or that only denies this user its status. */
     if (survey->options.is_thorough &&
         (status == NULL ? result->status == GRPC_PERMISSION_DENIED : status->leader != 0)) {
         send_tests(probe);
     }
     if (status == NULL || status->header == NULL) {
-        seen->error = reason_of(survey, result);
-        seen->advice = advice_of(probe);
-        seen->is_refused = strstr(seen->error, "connect: connection refused") != NULL;
+        observed->error = error_text_of(survey, result);
+        observed->advice = advice_of(probe);
+        observed->is_refused = strstr(observed->error, "connect: connection refused") != NULL;
         return;
     }
     poller_abort(&probe->leader_poll);
-    seen->status = status;
-    seen->member_id = status->header->member_id;
-    seen->responded_at = env_now_mono(survey->surveyor->env);
-    seen->took_ns = seen->responded_at - probe->sent_at;
-    endpoint_of(probe)->member_id = seen->member_id;
+    observed->status = status;
+    observed->member_id = status->header->member_id;
+    observed->responded_at = env_now_mono(survey->surveyor->env);
+    observed->took_ns = observed->responded_at - probe->sent_at;
+    endpoint_of(probe)->member_id = observed->member_id;
     if (survey->options.wants_alarms && survey->alarm_poll.done == NULL && status->leader != 0 &&
         !status->islearner && shows_alarm(status) && is_own_cluster(probe, status->header)) {
         send_poll(probe, &survey->alarm_poll, METHOD_ALARM, NULL, on_alarms);
@@ -231,7 +243,7 @@ static void take_status(struct probe *probe, const struct client_result *result,
 static void on_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
-    take_status(probe, result, reply == NULL ? NULL : keep(probe->survey, reply));
+    record_status(probe, result, reply == NULL ? NULL : copy_message(probe->survey, reply));
 }
 
 static void on_report(void *ctx, const struct client_result *result, void *reply)
@@ -242,17 +254,18 @@ static void on_report(void *ctx, const struct client_result *result, void *reply
         send_poll(probe, &probe->status_poll, METHOD_STATUS, NULL, on_status);
         return;
     }
-    const Etcdcpb__ReportResponse *report = reply == NULL ? NULL : keep(probe->survey, reply);
-    probe->seen.report = report;
-    take_status(probe, result, report == NULL ? NULL : report->status);
+    const Etcdcpb__ReportResponse *report =
+        reply == NULL ? NULL : copy_message(probe->survey, reply);
+    probe->observed.report = report;
+    record_status(probe, result, report == NULL ? NULL : report->status);
 }
 
 static void on_leader_check(void *ctx, const struct client_result *result, void *)
 {
     struct probe *probe = ctx;
-    probe->seen.is_leaderless = conn_error_of_response(result->message) == CONN_ERROR_NO_QUORUM;
-    probe->seen.is_denied = result->status == GRPC_PERMISSION_DENIED;
-    wake(probe->survey);
+    probe->observed.is_leaderless = conn_error_of_response(result->message) == CONN_ERROR_NO_QUORUM;
+    probe->observed.is_denied = result->status == GRPC_PERMISSION_DENIED;
+    schedule_advance(probe->survey);
 }
 
 static struct probe *add_probe(struct survey *survey, struct poller *poller,
@@ -268,7 +281,7 @@ static struct probe *add_probe(struct survey *survey, struct poller *poller,
     probe->survey = survey;
     probe->poller = poller;
     probe->sent_at = env_now_mono(survey->surveyor->env);
-    probe->seen = (struct health_probe){
+    probe->observed = (struct health_probe){
         .endpoint = arena_printf(&survey->arena, "%s", endpoint->text),
         .member_id = endpoint->member_id,
         .error = "timed out waiting for a response",
@@ -288,7 +301,8 @@ static struct probe *add_probe(struct survey *survey, struct poller *poller,
 
 static void probe_new_endpoints(struct survey *survey);
 
-static void learn(struct survey *survey, bool may_drop)
+/* Adds the client URLs of the chosen list to the poller. With `may_drop`, removes the learned ones that it lacks. */
+static void update_endpoints(struct survey *survey, bool may_drop)
 {
     struct errbuf why;
     /* This cannot fail, because the poller passes on only endpoints that it has parsed. */
@@ -305,6 +319,7 @@ static bool is_listed(const Etcdserverpb__MemberListResponse *list, uint64_t id)
     return false;
 }
 
+/* Counts the probes whose list has the same cluster ID and size, and came from a member in `list`. */
 static size_t count_agreeing(struct survey *survey, const Etcdserverpb__MemberListResponse *list)
 {
     size_t count = 0;
@@ -317,7 +332,8 @@ static size_t count_agreeing(struct survey *survey, const Etcdserverpb__MemberLi
     return count;
 }
 
-/* A tie goes to the larger cluster, and then to the first endpoint, so the order of responses does not matter. */
+/* Chooses the list that most probes agree with. A tie goes to the larger cluster, and then to the first endpoint, so
+ * the order of responses does not matter. */
 static void choose_list(struct survey *survey)
 {
     size_t best_count = 0;
@@ -344,35 +360,36 @@ static void on_list(void *ctx, const struct client_result *, void *reply)
     struct surveyor *surveyor = survey->surveyor;
     const Etcdserverpb__MemberListResponse *list = reply;
     /* The status request to the same endpoint reports the failure. */
-    wake(survey);
+    schedule_advance(survey);
     if (list == NULL) {
         return;
     }
     /* A gRPC proxy lists proxies instead of members, and has no cluster ID. */
     if (list->header == NULL || list->header->cluster_id == 0) {
-        probe->seen.is_proxy = true;
+        probe->observed.is_proxy = true;
         for (size_t i = 1; i < PROXY_PROBES && endpoint_of(probe)->is_given; i++) {
-            add_probe(survey, probe->poller, endpoint_of(probe))->seen.is_proxy = true;
+            add_probe(survey, probe->poller, endpoint_of(probe))->observed.is_proxy = true;
         }
         return;
     }
-    probe->seen.member_id =
-        probe->seen.status == NULL ? list->header->member_id : probe->seen.member_id;
-    if (!is_own_cluster(probe, list->header) || (probe->list = keep(survey, list)) == NULL) {
+    probe->observed.member_id =
+        probe->observed.status == NULL ? list->header->member_id : probe->observed.member_id;
+    if (!is_own_cluster(probe, list->header) ||
+        (probe->list = copy_message(survey, list)) == NULL) {
         return;
     }
     choose_list(survey);
     surveyor->cluster_id = survey->list->header->cluster_id;
     buf_reset(&surveyor->list);
     pb_encode(survey->list, &surveyor->list);
-    learn(survey, false);
+    update_endpoints(survey, false);
     probe_new_endpoints(survey);
 }
 
 static bool is_probed(struct survey *survey, const char *endpoint)
 {
     LIST_FOR_EACH (&survey->probes, node) {
-        if (strcmp(CONTAINER_OF(node, struct probe, link)->seen.endpoint, endpoint) == 0) {
+        if (strcmp(CONTAINER_OF(node, struct probe, link)->observed.endpoint, endpoint) == 0) {
             return true;
         }
     }
@@ -404,13 +421,13 @@ static const Etcdserverpb__MemberListResponse *best_list(struct survey *survey)
     }
     LIST_FOR_EACH (&survey->probes, node) {
         const struct probe *probe = CONTAINER_OF(node, struct probe, link);
-        const struct health_probe *seen = &probe->seen;
-        if (seen->status != NULL && seen->report != NULL && seen->report->n_members > 0 &&
-            is_own_cluster(probe, seen->status->header)) {
+        const struct health_probe *observed = &probe->observed;
+        if (observed->status != NULL && observed->report != NULL &&
+            observed->report->n_members > 0 && is_own_cluster(probe, observed->status->header)) {
             list = pb_new(&survey->arena, type);
-            list->header = seen->status->header;
-            list->members = seen->report->members;
-            list->n_members = seen->report->n_members;
+            list->header = observed->status->header;
+            list->members = observed->report->members;
+            list->n_members = observed->report->n_members;
             return list;
         }
     }
@@ -429,13 +446,13 @@ static void classify(struct survey *survey)
         arena_alloc(&survey->arena, (survey->probe_count + 1) * sizeof(*probes));
     size_t count = 0;
     LIST_FOR_EACH (&survey->probes, node) {
-        struct health_probe *seen = &CONTAINER_OF(node, struct probe, link)->seen;
+        struct health_probe *observed = &CONTAINER_OF(node, struct probe, link)->observed;
         /* A proxy may drop the metadata "hasleader", and leads to another member each time. */
-        if (seen->is_proxy && seen->status == NULL) {
-            seen->is_denied = false;
-            seen->member_id = 0;
+        if (observed->is_proxy && observed->status == NULL) {
+            observed->is_denied = false;
+            observed->member_id = 0;
         }
-        probes[count++] = seen;
+        probes[count++] = observed;
     }
     survey->result.health = health_classify(&survey->arena, best_list(survey), probes, count);
 }
@@ -450,9 +467,9 @@ static void on_metrics(struct http_fetch *, const struct http_fetch_response *re
     if (response->err == ERR_OK) {
         struct health_links *links = ARENA_NEW(&probe->survey->arena, struct health_links);
         health_links_parse(response->body, links);
-        probe->seen.links = links;
+        probe->observed.links = links;
     }
-    wake(probe->survey);
+    schedule_advance(probe->survey);
 }
 
 static void scrape(struct probe *probe, uint64_t timeout_ns)
@@ -462,21 +479,24 @@ static void scrape(struct probe *probe, uint64_t timeout_ns)
                                                .total_ns = timeout_ns,
                                                .done = on_metrics,
                                                .ctx = probe};
-    probe->scrape = surveyor_fetch(probe->survey->surveyor, probe->seen.endpoint, options);
+    probe->scrape = surveyor_fetch(probe->survey->surveyor, probe->observed.endpoint, options);
 }
 
-static bool is_witness(const struct health *health, const struct health_probe *seen)
+/* Returns true if the probe reached a running member without a gRPC proxy, and has no Report that lists its links. */
+static bool needs_scrape(const struct health *health, const struct health_probe *observed)
 {
     for (size_t i = 0; i < health->count; i++) {
         const struct health_member *row = &health->members[i];
-        if (row->probe == seen &&
+        if (row->probe == observed &&
             (row->state == HEALTH_MEMBER_OK || row->state == HEALTH_MEMBER_NO_LEADER)) {
-            return !seen->is_proxy && (seen->report == NULL || seen->report->n_members == 0);
+            return !observed->is_proxy &&
+                   (observed->report == NULL || observed->report->n_members == 0);
         }
     }
     return false;
 }
 
+/* Step 4: fetches /metrics, at most once per survey, if a listed member is unreachable. */
 static void scrape_if_needed(struct survey *survey)
 {
     const struct health *health = &survey->result.health;
@@ -492,7 +512,7 @@ static void scrape_if_needed(struct survey *survey)
     }
     LIST_FOR_EACH (&survey->probes, node) {
         struct probe *probe = CONTAINER_OF(node, struct probe, link);
-        if (is_needed && count < SCRAPES_MAX && is_witness(health, &probe->seen)) {
+        if (is_needed && count < SCRAPES_MAX && needs_scrape(health, &probe->observed)) {
             scrape(probe, survey->deadline - now);
             count++;
         }
@@ -508,7 +528,8 @@ static void on_halfway(struct timer *timer)
 
 /* ---- load balancers -------------------------------------------------------------------------- */
 
-/* Returns a given endpoint that responds, and may also lead to the member that has not; or NULL. */
+/* Returns a given endpoint that may be a load balancer in front of `hidden`, or NULL. The sign is that a member
+ * responded there which was not reached at its own URL, or that `hidden` advertises that endpoint. */
 static const char *find_balancer(struct survey *survey, const struct health_member *hidden)
 {
     const struct health *health = &survey->result.health;
@@ -522,27 +543,28 @@ static const char *find_balancer(struct survey *survey, const struct health_memb
     return NULL;
 }
 
-static bool add_spare(struct surveyor *surveyor, const char *endpoint)
+static bool add_balancer_poller(struct surveyor *surveyor, const char *endpoint)
 {
     struct client_options options = surveyor->options;
     struct errbuf why;
-    if (surveyor->spare_count == SPARES_MAX) {
+    if (surveyor->balancer_poller_count == BALANCER_POLLERS_MAX) {
         return false;
     }
-    struct poller *spare = &surveyor->spares[surveyor->spare_count];
+    struct poller *poller = &surveyor->balancer_pollers[surveyor->balancer_poller_count];
     options.endpoints = &endpoint;
     options.endpoint_count = 1;
-    poller_init(spare, surveyor->loop, &options);
-    if (client_new(surveyor->env, surveyor->loop, &options, &spare->client, &why) != ERR_OK) {
-        poller_fini(spare);
+    poller_init(poller, surveyor->loop, &options);
+    if (client_new(surveyor->env, surveyor->loop, &options, &poller->client, &why) != ERR_OK) {
+        poller_fini(poller);
         return false;
     }
-    surveyor->spare_count++;
+    surveyor->balancer_poller_count++;
     return true;
 }
 
-/* A load balancer assigns each connection to one member. Returns true if there are new connections. */
-static bool add_spares(struct survey *survey)
+/* Opens more connections to a suspected load balancer if a member was not reached, because a balancer assigns each
+ * connection to one member. The next survey probes them. Returns true if any were added. */
+static bool add_balancer_pollers(struct survey *survey)
 {
     const struct health *health = &survey->result.health;
     const char *balancer = NULL;
@@ -553,7 +575,8 @@ static bool add_spares(struct survey *survey)
             balancer = find_balancer(survey, &health->members[i]);
         }
     }
-    while (balancer != NULL && added < 2 * health->count && add_spare(survey->surveyor, balancer)) {
+    while (balancer != NULL && added < 2 * health->count &&
+           add_balancer_poller(survey->surveyor, balancer)) {
         added++;
     }
     return added > 0;
@@ -561,7 +584,7 @@ static bool add_spares(struct survey *survey)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static bool is_waiting(struct survey *survey)
+static bool has_requests_in_flight(struct survey *survey)
 {
     LIST_FOR_EACH (&survey->probes, node) {
         const struct probe *probe = CONTAINER_OF(node, struct probe, link);
@@ -575,8 +598,8 @@ static bool is_waiting(struct survey *survey)
     return survey->alarm_poll.rpc != NULL;
 }
 
-/* The cause is the first error of a server, or else the first connection error. */
-static void explain(struct survey *survey)
+/* Sets the error to show if no member responds: the first error of a server, or else the first connection error. */
+static void set_failure_cause(struct survey *survey)
 {
     struct survey_result *result = &survey->result;
     result->status = GRPC_UNAVAILABLE;
@@ -584,16 +607,18 @@ static void explain(struct survey *survey)
     bool is_first = true;
     LIST_FOR_EACH (&survey->probes, node) {
         const struct probe *probe = CONTAINER_OF(node, struct probe, link);
-        if (probe->seen.code != GRPC_OK && (is_first || (result->status == GRPC_UNAVAILABLE &&
-                                                         probe->seen.code != GRPC_UNAVAILABLE))) {
-            result->status = probe->seen.code;
-            result->error = probe->seen.error;
+        if (probe->observed.code != GRPC_OK &&
+            (is_first ||
+             (result->status == GRPC_UNAVAILABLE && probe->observed.code != GRPC_UNAVAILABLE))) {
+            result->status = probe->observed.code;
+            result->error = probe->observed.error;
             is_first = false;
         }
     }
 }
 
-/* --force-new-cluster keeps the cluster ID, so a cluster without a common member is foreign too. */
+/* Returns true if the probe's member list shares no member with the chosen list. That reveals another cluster even
+ * after --force-new-cluster, which keeps the cluster ID. */
 static bool is_disjoint(const struct survey *survey, const struct probe *probe)
 {
     for (size_t i = 0; probe->list != NULL && i < probe->list->n_members; i++) {
@@ -608,33 +633,34 @@ static const char *find_foreign_endpoint(struct survey *survey)
 {
     LIST_FOR_EACH (&survey->probes, node) {
         const struct probe *probe = CONTAINER_OF(node, struct probe, link);
-        const Etcdserverpb__StatusResponse *status = probe->seen.status;
+        const Etcdserverpb__StatusResponse *status = probe->observed.status;
         if (status != NULL && survey->list != NULL && endpoint_of(probe)->is_given &&
             (status->header->cluster_id != survey->list->header->cluster_id ||
              is_disjoint(survey, probe))) {
-            return probe->seen.endpoint;
+            return probe->observed.endpoint;
         }
     }
     return NULL;
 }
 
+/* Runs after each response, and finishes the survey once no request is in flight. */
 static void survey_advance(struct task *task)
 {
     struct survey *survey = CONTAINER_OF(task, struct survey, advance);
     struct surveyor *surveyor = survey->surveyor;
-    if (!is_waiting(survey)) {
+    if (!has_requests_in_flight(survey)) {
         scrape_if_needed(survey);
     }
-    if (is_waiting(survey)) {
+    if (has_requests_in_flight(survey)) {
         return;
     }
     timer_stop(surveyor->loop, &survey->halfway);
     classify(survey);
-    explain(survey);
+    set_failure_cause(survey);
     survey->result.foreign_endpoint = find_foreign_endpoint(survey);
-    survey->result.may_reach_more = survey->options.is_thorough && add_spares(survey);
+    survey->result.may_reach_more = survey->options.is_thorough && add_balancer_pollers(survey);
     if (--surveyor->survey_count == 0 && survey->list != NULL) {
-        learn(survey, true);
+        update_endpoints(survey, true);
     }
     survey->surveyor = NULL;
     survey->options.done(survey->options.ctx, &survey->result);
@@ -654,10 +680,11 @@ struct survey *survey_start(struct surveyor *surveyor, const struct survey_optio
     timer_start(surveyor->loop, &survey->halfway, now + options->timeout_ns / 2);
     surveyor->survey_count++;
     probe_new_endpoints(survey);
-    for (size_t i = 0; i < surveyor->spare_count; i++) {
-        add_probe(survey, &surveyor->spares[i], &surveyor->spares[i].endpoints[0]);
+    for (size_t i = 0; i < surveyor->balancer_poller_count; i++) {
+        add_probe(survey, &surveyor->balancer_pollers[i],
+                  &surveyor->balancer_pollers[i].endpoints[0]);
     }
-    wake(survey);
+    schedule_advance(survey);
     return survey;
 }
 
@@ -733,9 +760,9 @@ void surveyor_free(struct surveyor **surveyor)
     http_client_free(&old->http);
     client_free(&old->poller.client);
     poller_fini(&old->poller);
-    for (size_t i = 0; i < old->spare_count; i++) {
-        client_free(&old->spares[i].client);
-        poller_fini(&old->spares[i]);
+    for (size_t i = 0; i < old->balancer_poller_count; i++) {
+        client_free(&old->balancer_pollers[i].client);
+        poller_fini(&old->balancer_pollers[i]);
     }
     tls_destroy(&old->tls);
     buf_fini(&old->list);
@@ -753,7 +780,7 @@ void surveyor_assume_list(struct surveyor *surveyor, const Etcdserverpb__MemberL
     struct errbuf why;
     buf_reset(&surveyor->list);
     pb_encode(list, &surveyor->list);
-    (void)!poller_learn(&surveyor->poller, list, false, &why); /* See learn(). */
+    (void)!poller_learn(&surveyor->poller, list, false, &why); /* See update_endpoints(). */
 }
 
 bool surveyor_knows(const struct surveyor *surveyor, struct slice endpoint)

@@ -9,21 +9,21 @@
 #define OBSERVER_WEIGHT_NS 20000000
 #define OBSERVER_DISCOUNT 1000
 
-/* The samples come from the network, so a counter may decrease. */
-static uint64_t minus(uint64_t a, uint64_t b)
+/* Returns a - b, or 0. The samples come from the network, so a counter may decrease. */
+static uint64_t saturating_sub(uint64_t a, uint64_t b)
 {
     return a > b ? a - b : 0;
 }
 
 static void subtract_counters(Etcdcpb__ClientUsage *row, const Etcdcpb__ClientUsage *other)
 {
-    row->requests = minus(row->requests, other->requests);
-    row->reads = minus(row->reads, other->reads);
-    row->writes = minus(row->writes, other->writes);
-    row->bytes_received = minus(row->bytes_received, other->bytes_received);
-    row->bytes_sent = minus(row->bytes_sent, other->bytes_sent);
-    row->loop_time = minus(row->loop_time, other->loop_time);
-    row->connections_opened = minus(row->connections_opened, other->connections_opened);
+    row->requests = saturating_sub(row->requests, other->requests);
+    row->reads = saturating_sub(row->reads, other->reads);
+    row->writes = saturating_sub(row->writes, other->writes);
+    row->bytes_received = saturating_sub(row->bytes_received, other->bytes_received);
+    row->bytes_sent = saturating_sub(row->bytes_sent, other->bytes_sent);
+    row->loop_time = saturating_sub(row->loop_time, other->loop_time);
+    row->connections_opened = saturating_sub(row->connections_opened, other->connections_opened);
 }
 
 static int compare_weights(const void *left, const void *right)
@@ -44,21 +44,23 @@ bool usage_subtract(const Etcdcpb__Usage *before, const Etcdcpb__Usage *after, s
         return false;
     }
     out->interval_ns = after->uptime - before->uptime;
-    out->loop_ns = minus(after->loop_time, before->loop_time);
+    out->loop_ns = saturating_sub(after->loop_time, before->loop_time);
     out->total = *after->total;
     subtract_counters(&out->total, before->total);
     out->clients = arena_alloc(arena, (after->n_clients + 1) * sizeof(*out->clients));
     out->count = 0;
-    /* The observer has its own connection, so an empty list was hidden from it. */
+    /* Report no clients if the earlier list is empty. This program is itself a client, so the server withheld that
+     * list, as it does for users who are not administrators. */
     size_t count = before->n_clients == 0 ? 0 : after->n_clients;
-    size_t at = 0;
+    size_t before_index = 0;
+    /* Match the rows of the two samples, which are both sorted by ID. */
     for (size_t i = 0; i < count; i++) {
         Etcdcpb__ClientUsage row = *after->clients[i];
-        while (at < before->n_clients && before->clients[at]->id < row.id) {
-            at++;
+        while (before_index < before->n_clients && before->clients[before_index]->id < row.id) {
+            before_index++;
         }
-        if (at < before->n_clients && before->clients[at]->id == row.id) {
-            subtract_counters(&row, before->clients[at]);
+        if (before_index < before->n_clients && before->clients[before_index]->id == row.id) {
+            subtract_counters(&row, before->clients[before_index]);
         }
         if (usage_weight(&row) > 0) {
             out->clients[out->count++] = row;
@@ -76,8 +78,8 @@ void usage_limit(struct usage_delta *delta, size_t count)
     *others = delta->total;
     for (size_t i = 0; i < delta->count; i++) {
         subtract_counters(others, &delta->clients[i]);
-        others->connections = minus(others->connections, delta->clients[i].connections);
-        others->watches = minus(others->watches, delta->clients[i].watches);
+        others->connections = saturating_sub(others->connections, delta->clients[i].connections);
+        others->watches = saturating_sub(others->watches, delta->clients[i].watches);
     }
 }
 

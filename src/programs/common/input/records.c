@@ -1,4 +1,14 @@
-/* The rules that both formats share: detection, fields and base64. */
+/* The rules that JSON and YAML input share: format detection, fields and base64. A "part" is the key or the value of
+ * a record.
+ *
+ * Without --encoding, a record's layout decides how "key" and "value" are read:
+ *
+ *   in a range response         both are base64
+ *   with Consul's "flags"       the value is base64
+ *   otherwise                   both are text
+ *
+ * That guess can be wrong, so `struct records_evidence` collects what the contents look like. At the end of the
+ * input, check_encoding_is_certain() fails if the contents do not bear the guess out. */
 #include "programs/common/input/records_priv.h"
 
 #include "base/digest.h"
@@ -53,13 +63,13 @@ FALLIBLE records__fail(struct records *records, uint64_t line, struct errbuf *wh
 
 struct slice records__rest(const struct records *records)
 {
-    return slice_skip(buf_slice(&records->text), records->at);
+    return slice_skip(buf_slice(&records->text), records->pos);
 }
 
 FALLIBLE records__read_more(struct records *records, struct errbuf *why)
 {
-    buf_consume(&records->text, records->at);
-    records->at = 0;
+    buf_consume(&records->text, records->pos);
+    records->pos = 0;
     if (records->text.len > RECORD_LEN_MAX) {
         records->error_line = records->line;
         return errf(why, ERR_TOO_LARGE,
@@ -142,15 +152,15 @@ FALLIBLE records__field(struct records *records, struct slice name, uint64_t lin
 void records__attribute(struct records *records, struct slice name, struct slice text,
                         bool is_number, struct record *out)
 {
-    bool is_set = false;
+    bool is_nonzero = false;
     for (size_t i = 0; i < text.len; i++) {
-        is_set = is_set || text.data[i] != '0';
+        is_nonzero = is_nonzero || text.data[i] != '0';
     }
     if (is_number && (slice_eq_str(name, "flags") || slice_eq_str(name, "Flags"))) {
         records->is_consul = true;
-        out->has_consul_flags = is_set;
+        out->has_consul_flags = is_nonzero;
     } else if (slice_eq_str(name, "lease") || slice_eq_str(name, "Session")) {
-        out->has_lease = out->has_lease || is_set;
+        out->has_lease = out->has_lease || is_nonzero;
     } else if (slice_eq_str(name, "mod_revision")) {
         uint64_t revision = 0;
         bool is_valid = slice_to_u64(text, &revision) == ERR_OK && revision <= INT64_MAX;
@@ -164,7 +174,8 @@ static bool is_white_space(uint8_t byte)
 }
 
 /* Decodes a part in base64. White space is allowed, because base64(1) and YAML wrap long lines. */
-static FALLIBLE decode(struct records *records, struct records_part *part, struct errbuf *why)
+static FALLIBLE decode_if_base64(struct records *records, struct records_part *part,
+                                 struct errbuf *why)
 {
     struct buf *bytes = &part->bytes;
     struct buf decoded = {0};
@@ -193,7 +204,7 @@ static FALLIBLE decode(struct records *records, struct records_part *part, struc
 }
 
 /* Returns true if the field's name or tag leaves open whether it is text or base64. */
-static bool is_plain(const struct records_part *part)
+static bool has_undeclared_encoding(const struct records_part *part)
 {
     return part->field == NULL || (!part->is_base64 && strcmp(part->field, "value_json") != 0);
 }
@@ -204,7 +215,7 @@ static bool could_be_base64(const struct records_part *part, bool *is_likely_out
 {
     struct slice text = part->is_null ? SLICE_EMPTY : buf_slice(&part->bytes);
     struct buf decoded = {0};
-    bool is_valid = is_plain(part) && base64_decode(text, &decoded) == ERR_OK;
+    bool is_valid = has_undeclared_encoding(part) && base64_decode(text, &decoded) == ERR_OK;
     *is_likely_out = is_valid && text.len > 0 &&
                      (text.data[text.len - 1] == '=' || readable_is_text(buf_slice(&decoded)));
     buf_fini(&decoded);
@@ -223,7 +234,7 @@ static bool is_hex(const struct records_part *part)
 
 /* Tracks whether all records could be from `get -w json-hex`. Hexadecimal digits are also valid as text and as
  * base64. */
-static void look_for_hex(struct records *records, uint64_t line)
+static void track_hex_evidence(struct records *records, uint64_t line)
 {
     struct records_evidence *evidence = &records->evidence;
     bool is_from_etcd =
@@ -233,22 +244,26 @@ static void look_for_hex(struct records *records, uint64_t line)
     evidence->hex_line = evidence->hex_line == 0 ? line : evidence->hex_line;
 }
 
-static void gather_evidence(struct records *records, uint64_t line)
+/* For a record that is read as text, notes whether its key and its value could be base64 instead. An export needs no
+ * check, nor does an input that has already proved to be text. */
+static void track_content_evidence(struct records *records, uint64_t line)
 {
     struct records_evidence *evidence = &records->evidence;
     bool is_likely = false;
-    if (evidence->is_export || (evidence->has_text_value && evidence->has_plain_key)) {
+    if (evidence->is_export || (evidence->has_text_value && evidence->has_unlikely_base64_key)) {
         return;
     }
     evidence->first_line = evidence->first_line == 0 ? line : evidence->first_line;
     evidence->has_text_key |= !could_be_base64(&records->key, &is_likely);
-    evidence->has_plain_key |= !is_likely;
+    evidence->has_unlikely_base64_key |= !is_likely;
     evidence->has_text_value |= !could_be_base64(&records->value, &is_likely);
-    evidence->has_encoded_value |= is_likely;
+    evidence->has_likely_base64_value |= is_likely;
 }
 
-/* Checks whether a part that is assumed to be base64, only because of the record's layout, confirms that assumption. */
-static void check_layout(struct records *records, const struct records_part *part, uint64_t line)
+/* For a part that is decoded only because of the record's layout, notes whether its contents are very likely base64.
+ * One such part confirms the layout. */
+static void track_layout_evidence(struct records *records, const struct records_part *part,
+                                  uint64_t line)
 {
     struct records_evidence *evidence = &records->evidence;
     if (!evidence->is_layout_confirmed && part->field != NULL && !part->is_null &&
@@ -259,7 +274,7 @@ static void check_layout(struct records *records, const struct records_part *par
 
 /* At the end of the input, returns ERR_EOF if the encoding of the records is certain, and an error if it is
  * ambiguous. */
-static FALLIBLE judge_evidence(struct records *records, struct errbuf *why)
+static FALLIBLE check_encoding_is_certain(struct records *records, struct errbuf *why)
 {
     const struct records_evidence *evidence = &records->evidence;
     if (evidence->hex_line != 0 && !evidence->has_non_hex) {
@@ -275,13 +290,15 @@ static FALLIBLE judge_evidence(struct records *records, struct errbuf *why)
             "--encoding=text to store the records as written, or --encoding=%s to decode them",
             evidence->assumed == RECORDS_BASE64_VALUES ? "base64-values" : "base64");
     }
-    if (evidence->first_line != 0 && evidence->has_text_value && !evidence->has_plain_key) {
+    if (evidence->first_line != 0 && evidence->has_text_value &&
+        !evidence->has_unlikely_base64_key) {
         return records__fail(records, evidence->first_line, why,
                              "all keys look like base64, but the values do not. Decode the keys "
                              "too, or add --encoding=text to store them as written");
     }
+    /* Text is certain if a value is not base64, or if a key is not and no value is likely to be. */
     if (evidence->first_line == 0 || evidence->has_text_value ||
-        (evidence->has_text_key && !evidence->has_encoded_value)) {
+        (evidence->has_text_key && !evidence->has_likely_base64_value)) {
         return ERR_EOF;
     }
     return records__fail(
@@ -305,18 +322,19 @@ static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct er
 {
     struct records_part *value = &records->value;
     enum records_encoding encoding = records->encoding;
-    /* Export writes the value directly after the key, whereas etcd's JSON has the revisions there. */
+    /* Withdraw detect_format()'s guess that this is an export, unless the second field is the value. etcd's JSON has
+     * the revisions there. */
     if (records->format == RECORDS_ARRAY &&
         (records->field_count < 2 || !slice_starts(records->fields[1], SLICE("value")))) {
         records->evidence.is_export = false;
     }
     if (encoding == RECORDS_DETECT) {
-        look_for_hex(records, line);
+        track_hex_evidence(records, line);
     }
     if (encoding == RECORDS_DETECT && (records->is_in_response || records->is_consul)) {
         encoding = records->is_in_response ? RECORDS_BASE64 : RECORDS_BASE64_VALUES;
         records->evidence.assumed = encoding;
-        check_layout(records, records->is_in_response ? &records->key : value, line);
+        track_layout_evidence(records, records->is_in_response ? &records->key : value, line);
     }
     if (value->field == NULL && encoding != RECORDS_BASE64) {
         bool is_likely = false;
@@ -330,10 +348,10 @@ static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct er
     records->has_value |= !is_absent;
     records->has_absent_value |= is_absent && encoding == RECORDS_BASE64;
     if (encoding == RECORDS_DETECT) {
-        gather_evidence(records, line);
+        track_content_evidence(records, line);
     } else if (encoding != RECORDS_TEXT) {
         records->key.is_base64 |= encoding == RECORDS_BASE64;
-        value->is_base64 = !is_absent && (value->is_base64 || is_plain(value));
+        value->is_base64 = !is_absent && (value->is_base64 || has_undeclared_encoding(value));
         if (is_absent) {
             buf_reset(&value->bytes); /* YAML's "null" is valid base64. */
         }
@@ -354,7 +372,7 @@ static FALLIBLE detect_format(struct records *records, struct errbuf *why)
             int byte = first < text.len ? text.data[first] : 0;
             records->format = byte == '{' ? RECORDS_OBJECTS : RECORDS_YAML;
             records->format = byte == '[' ? RECORDS_ARRAY : records->format;
-            /* Neither style of jq puts a whole object on the line after the bracket. */
+            /* Recognize an export by a whole object on the line after the bracket, which neither style of jq prints. */
             records->evidence.is_export =
                 slice_starts(text, SLICE("[\n{\"key")) || slice_starts(text, SLICE("[\r\n{\"key"));
             if (byte == '/' && first == 0) {
@@ -379,7 +397,7 @@ static FALLIBLE read_record(struct records *records, struct record *out, struct 
     enum err err = records->format == RECORDS_YAML ? records__yaml_next(records, out, why)
                                                    : records__json_next(records, out, why);
     if (err != ERR_OK) {
-        return err == ERR_EOF ? judge_evidence(records, why) : err;
+        return err == ERR_EOF ? check_encoding_is_certain(records, why) : err;
     }
     if (records->key.field == NULL) {
         bool is_access = records__has_field(records, SLICE("role")) ||
@@ -391,8 +409,8 @@ static FALLIBLE read_record(struct records *records, struct record *out, struct 
             is_access ? "; for users, roles, limits and quotas, add --access" : "");
     }
     TRY(apply_encoding(records, out->line, why));
-    TRY(decode(records, &records->key, why));
-    TRY(decode(records, &records->value, why));
+    TRY(decode_if_base64(records, &records->key, why));
+    TRY(decode_if_base64(records, &records->value, why));
     if (records->key.bytes.len == 0) {
         return records__fail(records, records->key.line, why, "the key is empty");
     }

@@ -1,5 +1,8 @@
-/* Records in JSON. gojson finds the end of each object and checks its grammar, so the second pass
- * over the object, with a json_reader, only meets well-formed text. */
+/* Reads records from JSON: an array of objects, or a sequence of objects. Each object is either one record, or a
+ * range response whose "kvs" are records.
+ *
+ * An object is read in two passes. The incremental scanner gojson finds its end and checks its grammar, so the
+ * second pass, with a json_reader, only meets well-formed text. */
 #include "programs/common/input/records_priv.h"
 
 #include "base/text/gotext.h"
@@ -10,20 +13,20 @@
 /* Consumes the text up to `end`, which points into it, and counts its lines. */
 static void consume_to(struct records *records, const uint8_t *end)
 {
-    const uint8_t *at = records->text.data + records->at;
-    while (at < end && (at = memchr(at, '\n', (size_t)(end - at))) != NULL) {
+    const uint8_t *pos = records->text.data + records->pos;
+    while (pos < end && (pos = memchr(pos, '\n', (size_t)(end - pos))) != NULL) {
         records->line++;
-        at++;
+        pos++;
     }
-    records->at = (size_t)(end - records->text.data);
+    records->pos = (size_t)(end - records->text.data);
 }
 
 /* Skips white space and returns the next byte without consuming it, or 0 at the end. */
 static FALLIBLE peek(struct records *records, uint8_t *out, struct errbuf *why)
 {
     for (;;) {
-        for (; records->at < records->text.len; records->at++) {
-            *out = records->text.data[records->at];
+        for (; records->pos < records->text.len; records->pos++) {
+            *out = records->text.data[records->pos];
             if (strchr(" \t\r\n", *out) == NULL) {
                 return ERR_OK;
             }
@@ -42,23 +45,25 @@ static bool has_lone_surrogate(struct slice quoted)
 {
     bool expects_low = false;
     for (size_t i = 0; i < quoted.len;) {
-        const uint8_t *at = quoted.data + i;
-        bool is_unit = at[0] == '\\' && at[1] == 'u';
-        int top = is_unit ? hex_value(at[2]) * 16 + hex_value(at[3]) : 0;
-        if (expects_low != (top >= 0xdc && top <= 0xdf)) {
+        const uint8_t *next = quoted.data + i;
+        bool is_unicode_escape = next[0] == '\\' && next[1] == 'u';
+        int high_byte = is_unicode_escape ? hex_value(next[2]) * 16 + hex_value(next[3]) : 0;
+        /* A low surrogate (DC00 to DFFF) must come exactly after a high one (D800 to DBFF). */
+        if (expects_low != (high_byte >= 0xdc && high_byte <= 0xdf)) {
             return true;
         }
-        expects_low = top >= 0xd8 && top <= 0xdb;
-        i += is_unit ? ESCAPE_LEN : 1 + (size_t)(at[0] == '\\');
+        expects_low = high_byte >= 0xd8 && high_byte <= 0xdb;
+        i += is_unicode_escape ? ESCAPE_LEN : 1 + (size_t)(next[0] == '\\');
     }
     return false;
 }
 
-static struct slice read_since(const struct json_reader *reader, const uint8_t *start)
+static struct slice text_since(const struct json_reader *reader, const uint8_t *start)
 {
     return slice_of(start, (size_t)(reader->text.data - start));
 }
 
+/* Reads the JSON value of a key or value field into `part`. For "value_json" that is the JSON text itself. */
 static FALLIBLE read_part(struct records *records, struct json_reader *reader,
                           struct records_part *part, struct errbuf *why)
 {
@@ -66,7 +71,7 @@ static FALLIBLE read_part(struct records *records, struct json_reader *reader,
     const uint8_t *start = reader->text.data;
     if (strcmp(part->field, "value_json") == 0) {
         json_reader_skip(reader);
-        buf_append_slice(&part->bytes, read_since(reader, start));
+        buf_append_slice(&part->bytes, text_since(reader, start));
         return ERR_OK;
     }
     if (first != '"' && first != 'n') {
@@ -75,7 +80,7 @@ static FALLIBLE read_part(struct records *records, struct json_reader *reader,
     }
     part->is_null = first == 'n';
     buf_append_slice(&part->bytes, json_reader_string(reader));
-    if (has_lone_surrogate(read_since(reader, start))) {
+    if (has_lone_surrogate(text_since(reader, start))) {
         return records__fail(records, part->line, why,
                              "invalid Unicode in \"%s\": unpaired surrogate escape", part->field);
     }
@@ -122,7 +127,7 @@ static FALLIBLE read_fields(struct records *records, struct json_reader *reader,
 
 /* Starts reading the records of an object that has only the fields of a range response. Returns
  * false for any other object. */
-static bool enter_response(struct records *records, struct slice object)
+static bool try_enter_response(struct records *records, struct slice object)
 {
     struct json_reader reader;
     struct slice name;
@@ -142,7 +147,7 @@ static bool enter_response(struct records *records, struct slice object)
             for (; json_reader_element(&reader); listed++) {
                 json_reader_skip(&reader);
             }
-            kvs = read_since(&reader, start);
+            kvs = text_since(&reader, start);
         } else if (slice_eq_str(name, "count")) {
             /* The gateway quotes 64-bit numbers. */
             if (go_parse_uint(read_scalar(&reader), 10, 64, &total, NULL) != ERR_OK) {
@@ -216,15 +221,15 @@ static FALLIBLE find_value(struct records *records, struct slice *out, struct er
 static FALLIBLE enter_element(struct records *records, uint8_t next, struct errbuf *why)
 {
     if (records->object_count == 0) {
-        records->at++; /* The opening bracket determined the format. */
+        records->pos++; /* The opening bracket determined the format. */
         TRY(peek(records, &next, why));
     }
     if (next == 0) {
         return records__fail(records, records->line, why, TRUNCATED);
     }
     if (next == ']') {
-        records->at++;
-        records->format = RECORDS_OVER;
+        records->pos++;
+        records->format = RECORDS_ARRAY_ENDED;
         TRY(peek(records, &next, why));
         return next == 0
                    ? ERR_EOF
@@ -241,7 +246,7 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
             records, line, why,
             "invalid JSON in the import file: expected \",\" or \"]\" after an entry");
     }
-    records->at++;
+    records->pos++;
     TRY(peek(records, &next, why));
     return next == ']'
                ? records__fail(
@@ -270,6 +275,7 @@ FALLIBLE records__json_next(struct records *records, struct record *out, struct 
     struct slice object = SLICE_EMPTY;
     do {
         if (records->is_in_response && json_reader_element(&records->response)) {
+            /* Skip white space, so that the line number is that of the record. */
             (void)json_reader_peek(&records->response);
             consume_to(records, records->response.text.data);
             out->line = records->line;
@@ -281,7 +287,7 @@ FALLIBLE records__json_next(struct records *records, struct record *out, struct 
             consume_to(records, records->response_end);
         }
         TRY(next_object(records, &object, why));
-    } while (enter_response(records, object));
+    } while (try_enter_response(records, object));
     out->line = records->line;
     struct json_reader reader;
     json_reader_init(&reader, object);

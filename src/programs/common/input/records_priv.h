@@ -21,7 +21,7 @@ struct records_part {
 };
 
 /* Finds export's header and trailer, which the YAML parser discards as comments. */
-struct records_frame {
+struct records_markers {
     char text[RECORDS_COMMENT_LEN_MAX]; /* the current line without its indentation */
     size_t len;                         /* length of the line; may exceed `text` */
     size_t indent;                      /* of the current line */
@@ -32,12 +32,12 @@ struct records_frame {
 
 /* What the records so far reveal about a text whose encoding is not known. */
 struct records_evidence {
-    bool is_export;         /* The text has export's layout or header. */
-    bool has_text_key;      /* a key is not valid base64 */
-    bool has_text_value;    /* a value is not valid base64 */
-    bool has_encoded_value; /* a value is very likely base64 */
-    bool has_plain_key;     /* a key is not base64, or only by accident */
-    uint64_t assumed_line;  /* of the first record that is decoded only for its layout; 0: none */
+    bool is_export;               /* The text has export's layout or header. */
+    bool has_text_key;            /* a key is not valid base64 */
+    bool has_text_value;          /* a value is not valid base64 */
+    bool has_likely_base64_value; /* a value is very likely base64 */
+    bool has_unlikely_base64_key; /* a key is not base64, or only by accident */
+    uint64_t assumed_line; /* of the first record that is decoded only for its layout; 0: none */
     enum records_encoding assumed; /* for the last such record */
     bool is_layout_confirmed;      /* such a record is very likely base64 */
     uint64_t hex_line;   /* of the first record that could be from `get -w json-hex`; 0: none */
@@ -49,31 +49,37 @@ struct records {
     const char *name;
     enum records_encoding encoding;
     struct records_evidence evidence;
-    bool has_partial_response;
+    bool has_partial_response; /* A range response lacks some keys of its range. */
     /* A group is a response, or the records between two responses. */
     bool has_value;        /* in any record of the current group */
     bool has_absent_value; /* in a record of etcd's JSON in that group */
     bool has_keys_only;    /* An earlier group had no value. */
     struct text_input input;
     struct buf text;
-    size_t at;           /* of the first byte in `text` that is not consumed */
+    size_t pos;          /* of the first byte in `text` that is not consumed */
     uint64_t line;       /* of that byte */
     uint64_t error_line; /* where the failure is; 0: not set */
-    enum { RECORDS_UNKNOWN, RECORDS_YAML, RECORDS_OBJECTS, RECORDS_ARRAY, RECORDS_OVER } format;
-    uint64_t object_count; /* at the top level of JSON */
-    bool is_in_response;
+    enum {
+        RECORDS_UNKNOWN,
+        RECORDS_YAML,
+        RECORDS_OBJECTS,
+        RECORDS_ARRAY,
+        RECORDS_ARRAY_ENDED
+    } format;
+    uint64_t object_count;       /* at the top level of JSON */
+    bool is_in_response;         /* The records come from the "kvs" of a range response. */
     struct json_reader response; /* within its "kvs"; it borrows `text` */
     const uint8_t *response_end;
     struct gojson scan;
     struct yaml_list *yaml;
-    struct records_frame frame;
+    struct records_markers markers;
     /* The remaining fields describe the current record. */
     struct arena arena;
     struct slice fields[RECORD_FIELDS_MAX]; /* names, in the arena */
     size_t field_count;
     struct records_part key;
     struct records_part value;
-    bool is_consul;
+    bool is_consul; /* It has a numeric "flags" field. */
 };
 
 /* Records the line of a failure and returns ERR_INVALID. */

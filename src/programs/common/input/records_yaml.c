@@ -1,5 +1,8 @@
-/* Records in YAML. The text passes through a line scanner on its way to the parser, which checks
- * that each export header has its trailer. */
+/* Reads records from a YAML list.
+ *
+ * To make truncation detectable, `etcdctl export` encloses its list in two comment lines, the "markers":
+ * RECORDS_YAML_HEADER and RECORDS_YAML_TRAILER. The YAML parser discards comments, so feed_parser() first passes
+ * each byte to scan_byte(), which checks that each header has its trailer. */
 #include "programs/common/input/records_priv.h"
 
 #include "codec/yaml.h"
@@ -14,67 +17,71 @@ static FALLIBLE fail_truncated(struct records *records, struct errbuf *why)
                          "the export is truncated: the line \"" RECORDS_YAML_TRAILER
                          "\" is missing. Export again; if the file was shortened on purpose, "
                          "remove line %" PRIu64,
-                         records->frame.header_line);
+                         records->markers.header_line);
 }
 
-static FALLIBLE end_line(struct records *records, struct errbuf *why)
+/* Handles a complete line: a header starts to expect a trailer, a trailer ends that, and a header in between means
+ * that the earlier export is truncated. */
+static FALLIBLE check_line_for_markers(struct records *records, struct errbuf *why)
 {
-    struct records_frame *frame = &records->frame;
-    struct slice text = slice_of(frame->text, frame->len > sizeof(frame->text) ? 1 : frame->len);
+    struct records_markers *markers = &records->markers;
+    /* A line that overflowed the buffer is no marker. Its first byte still shows whether it is a comment. */
+    struct slice text =
+        slice_of(markers->text, markers->len > sizeof(markers->text) ? 1 : markers->len);
     while (text.len > 0 && (text.data[text.len - 1] == ' ' || text.data[text.len - 1] == '\t')) {
         text.len--;
     }
     bool is_header = slice_eq_str(text, RECORDS_YAML_HEADER);
-    if (is_header && !frame->has_content) {
-        frame->marker_indent = frame->indent; /* The whole export may have been indented. */
+    if (is_header && !markers->has_content) {
+        markers->marker_indent = markers->indent; /* The whole export may have been indented. */
         records->evidence.is_export = true;
     }
     /* A line that is indented further can be part of a value that is itself an export. */
-    if (frame->indent <= frame->marker_indent) {
-        if (is_header && frame->header_line != 0) {
+    if (markers->indent <= markers->marker_indent) {
+        if (is_header && markers->header_line != 0) {
             return fail_truncated(records, why);
         }
         if (is_header || slice_eq_str(text, RECORDS_YAML_TRAILER)) {
-            frame->header_line = is_header ? records->line : 0;
+            markers->header_line = is_header ? records->line : 0;
         }
     }
-    frame->has_content =
-        frame->has_content || (text.len > 0 && text.data[0] != '#' && !slice_eq_str(text, "---"));
-    frame->len = 0;
-    frame->indent = 0;
+    markers->has_content =
+        markers->has_content || (text.len > 0 && text.data[0] != '#' && !slice_eq_str(text, "---"));
+    markers->len = 0;
+    markers->indent = 0;
     return ERR_OK;
 }
 
 static FALLIBLE scan_byte(struct records *records, uint8_t byte, struct errbuf *why)
 {
-    struct records_frame *frame = &records->frame;
+    struct records_markers *markers = &records->markers;
     if (byte == '\n' || byte == '\r') {
-        TRY(end_line(records, why));
+        TRY(check_line_for_markers(records, why));
         records->line += byte == '\n';
     } else if ((byte < ' ' && byte != '\t') || byte == 0x7f) {
         /* The parser would reject the character too, but without its line. */
         return records__fail(records, records->line, why,
                              "control character 0x%02x is not allowed in YAML", byte);
-    } else if (byte == ' ' && frame->len == 0) {
-        frame->indent++;
-    } else if (frame->len++ < sizeof(frame->text)) {
-        frame->text[frame->len - 1] = (char)byte;
+    } else if (byte == ' ' && markers->len == 0) {
+        markers->indent++;
+    } else if (markers->len++ < sizeof(markers->text)) {
+        markers->text[markers->len - 1] = (char)byte;
     }
     return ERR_OK;
 }
 
 /* Checks the end of the input. Truncation within a line would shorten a value and leave valid YAML, so only a trailer
  * proves that a last line without a line break is complete. */
-static FALLIBLE end_text(struct records *records, struct errbuf *why)
+static FALLIBLE check_end_of_input(struct records *records, struct errbuf *why)
 {
-    const struct records_frame *frame = &records->frame;
-    bool is_line_open = frame->len > 0 || frame->indent > 0;
-    bool needed_trailer = frame->header_line != 0;
-    TRY(end_line(records, why));
-    if (frame->header_line != 0) {
+    const struct records_markers *markers = &records->markers;
+    bool lacks_final_newline = markers->len > 0 || markers->indent > 0;
+    bool needed_trailer = markers->header_line != 0;
+    TRY(check_line_for_markers(records, why));
+    if (markers->header_line != 0) {
         return fail_truncated(records, why);
     }
-    if (is_line_open && !needed_trailer) {
+    if (lacks_final_newline && !needed_trailer) {
         return records__fail(records, records->line, why,
                              "the YAML text may be truncated, because its last line has no line "
                              "break; if it is complete, add one");
@@ -82,6 +89,7 @@ static FALLIBLE end_text(struct records *records, struct errbuf *why)
     return ERR_OK;
 }
 
+/* The YAML parser's read callback. */
 static enum err feed_parser(void *ctx, void *data, size_t len, size_t *count_out,
                             struct errbuf *why)
 {
@@ -93,13 +101,13 @@ static enum err feed_parser(void *ctx, void *data, size_t len, size_t *count_out
     size_t count = MIN(text.len, len);
     *count_out = count;
     if (count == 0) {
-        return end_text(records, why);
+        return check_end_of_input(records, why);
     }
     for (size_t i = 0; i < count; i++) {
         TRY(scan_byte(records, text.data[i], why));
     }
     memcpy(data, text.data, count);
-    records->at += count;
+    records->pos += count;
     return ERR_OK;
 }
 

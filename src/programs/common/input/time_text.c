@@ -1,5 +1,5 @@
-/* The parsers work on a lowercase copy of the argument. Each take_ function advances *at past what
- * it has recognized. */
+/* The parsers work on a lowercase copy of the argument. Each read_*() function recognizes one whole form of
+ * time_text.h. Each take*() function recognizes one piece, and advances *cursor past it. */
 #include "programs/common/input/time_text.h"
 
 #include "base/mem.h"
@@ -17,7 +17,7 @@
 #define DAY_S 86400
 
 /* A date and time as written, before its zone is applied. */
-struct civil {
+struct written_time {
     struct tm tm;
     int ms;
     bool has_clock;
@@ -28,59 +28,60 @@ struct civil {
 
 /* ---- words and numbers --------------------------------------------------------------------------- */
 
-static void skip_blanks(const char **at)
+static void skip_blanks(const char **cursor)
 {
-    while (**at == ' ') {
-        (*at)++;
+    while (**cursor == ' ') {
+        (*cursor)++;
     }
 }
 
-static bool take(const char **at, const char *word)
+static bool take(const char **cursor, const char *word)
 {
     size_t len = strlen(word);
-    if (strncmp(*at, word, len) != 0) {
+    if (strncmp(*cursor, word, len) != 0) {
         return false;
     }
-    *at += len;
+    *cursor += len;
     return true;
 }
 
 /* Takes `digits_min` to `digits_max` digits with a value of at most `max`. */
-static bool take_number(const char **at, size_t digits_min, size_t digits_max, int max, int *out)
+static bool take_number(const char **cursor, size_t digits_min, size_t digits_max, int max,
+                        int *out)
 {
     int number = 0;
     size_t count = 0;
-    while (count < digits_max && isdigit((unsigned char)(*at)[count])) {
-        number = 10 * number + ((*at)[count++] - '0');
+    while (count < digits_max && isdigit((unsigned char)(*cursor)[count])) {
+        number = 10 * number + ((*cursor)[count++] - '0');
     }
     if (count < digits_min || number > max) {
         return false;
     }
-    *at += count;
+    *cursor += count;
     *out = number;
     return true;
 }
 
 /* Takes the fraction of a second, if there is one. `date -Ins` writes it with a comma. */
-static void take_fraction(const char **at, int *ms)
+static void take_fraction(const char **cursor, int *ms)
 {
-    if ((**at == '.' || **at == ',') && isdigit((unsigned char)(*at)[1])) {
+    if ((**cursor == '.' || **cursor == ',') && isdigit((unsigned char)(*cursor)[1])) {
         int digit = 0;
-        (*at)++;
-        for (int unit = 100; take_number(at, 1, 1, 9, &digit); unit /= 10) {
+        (*cursor)++;
+        for (int unit = 100; take_number(cursor, 1, 1, 9, &digit); unit /= 10) {
             *ms += digit * unit;
         }
     }
 }
 
 /* Takes one of `names`, in full or by its first three letters, and the blanks after it. */
-static bool take_name(const char **at, const char *const *names, int *index_out)
+static bool take_name(const char **cursor, const char *const *names, int *index_out)
 {
-    size_t len = strspn(*at, "abcdefghijklmnopqrstuvwxyz");
+    size_t len = strspn(*cursor, "abcdefghijklmnopqrstuvwxyz");
     for (int i = 0; names[i] != NULL; i++) {
-        if ((len == 3 || len == strlen(names[i])) && strncmp(*at, names[i], len) == 0) {
-            *at += len;
-            skip_blanks(at);
+        if ((len == 3 || len == strlen(names[i])) && strncmp(*cursor, names[i], len) == 0) {
+            *cursor += len;
+            skip_blanks(cursor);
             *index_out = i;
             return true;
         }
@@ -90,74 +91,75 @@ static bool take_name(const char **at, const char *const *names, int *index_out)
 
 /* ---- parts of a date ----------------------------------------------------------------------------- */
 
-static bool take_year(const char **at, struct tm *tm)
+static bool take_year(const char **cursor, struct tm *tm)
 {
     int year = 0;
-    if (!take_number(at, 4, 4, 9999, &year)) {
+    if (!take_number(cursor, 4, 4, 9999, &year)) {
         return false;
     }
     tm->tm_year = year - 1900;
     return true;
 }
 
-static bool take_iso_date(const char **at, struct tm *tm)
+static bool take_iso_date(const char **cursor, struct tm *tm)
 {
-    if (!take_year(at, tm) || !take(at, "-") || !take_number(at, 2, 2, 12, &tm->tm_mon) ||
-        !take(at, "-") || !take_number(at, 2, 2, 31, &tm->tm_mday)) {
+    if (!take_year(cursor, tm) || !take(cursor, "-") ||
+        !take_number(cursor, 2, 2, 12, &tm->tm_mon) || !take(cursor, "-") ||
+        !take_number(cursor, 2, 2, 31, &tm->tm_mday)) {
         return false;
     }
     return --tm->tm_mon >= 0;
 }
 
 /* Takes H:MM[:SS[.fraction]] [am|pm] and the blanks after it. */
-static bool take_clock(const char **at, struct civil *civil)
+static bool take_clock(const char **cursor, struct written_time *written_time)
 {
-    struct tm *tm = &civil->tm;
-    if (!take_number(at, 1, 2, 23, &tm->tm_hour) || !take(at, ":") ||
-        !take_number(at, 2, 2, 59, &tm->tm_min)) {
+    struct tm *tm = &written_time->tm;
+    if (!take_number(cursor, 1, 2, 23, &tm->tm_hour) || !take(cursor, ":") ||
+        !take_number(cursor, 2, 2, 59, &tm->tm_min)) {
         return false;
     }
-    if (take(at, ":")) {
-        if (!take_number(at, 2, 2, 59, &tm->tm_sec)) {
+    if (take(cursor, ":")) {
+        if (!take_number(cursor, 2, 2, 59, &tm->tm_sec)) {
             return false;
         }
-        take_fraction(at, &civil->ms);
+        take_fraction(cursor, &written_time->ms);
     }
-    skip_blanks(at);
-    bool is_pm = take(at, "pm");
-    if (is_pm || take(at, "am")) {
+    skip_blanks(cursor);
+    bool is_pm = take(cursor, "pm");
+    if (is_pm || take(cursor, "am")) {
         if (tm->tm_hour < 1 || tm->tm_hour > 12) {
             return false;
         }
         tm->tm_hour = tm->tm_hour % 12 + (is_pm ? 12 : 0);
-        skip_blanks(at);
+        skip_blanks(cursor);
     }
-    civil->has_clock = true;
+    written_time->has_clock = true;
     return true;
 }
 
 /* Takes Z, UTC, an abbreviation, +HH, +HHMM or +HH:MM, if there is one, and the blanks after it. */
-static bool take_zone(const char **at, struct civil *civil)
+static bool take_zone(const char **cursor, struct written_time *written_time)
 {
-    bool is_west = take(at, "-");
-    if (is_west || take(at, "+")) {
+    bool is_west = take(cursor, "-");
+    if (is_west || take(cursor, "+")) {
         int hours = 0;
         int minutes = 0;
-        if (!take_number(at, 2, 2, 23, &hours) ||
-            ((take(at, ":") || isdigit((unsigned char)**at)) &&
-             !take_number(at, 2, 2, 59, &minutes))) {
+        if (!take_number(cursor, 2, 2, 23, &hours) ||
+            ((take(cursor, ":") || isdigit((unsigned char)**cursor)) &&
+             !take_number(cursor, 2, 2, 59, &minutes))) {
             return false;
         }
-        civil->has_offset = true;
-        civil->east_s = (is_west ? -1 : 1) * (hours * HOUR_S + minutes * 60);
-    } else if (take(at, "z") || take(at, "utc")) {
-        civil->has_offset = true;
+        written_time->has_offset = true;
+        written_time->east_s = (is_west ? -1 : 1) * (hours * HOUR_S + minutes * 60);
+    } else if (take(cursor, "z") || take(cursor, "utc")) {
+        written_time->has_offset = true;
     } else {
-        for (size_t len = 0; len < ZONE_NAME_MAX && isalpha((unsigned char)**at); len++) {
-            civil->zone_name[len] = (char)toupper((unsigned char)*(*at)++);
+        for (size_t len = 0; len < ZONE_NAME_MAX && isalpha((unsigned char)**cursor); len++) {
+            written_time->zone_name[len] = (char)toupper((unsigned char)*(*cursor)++);
         }
     }
-    skip_blanks(at);
+    skip_blanks(cursor);
     return true;
 }
 
@@ -171,6 +173,7 @@ static bool is_real_day(const struct tm *tm, int weekday)
 
 /* ---- the forms ----------------------------------------------------------------------------------- */
 
+/* Reads "now", or a duration with an optional " ago". */
 static bool read_age(const char *text, int64_t now_ms, int64_t *out)
 {
     struct slice age = slice_str(text);
@@ -185,57 +188,57 @@ static bool read_age(const char *text, int64_t now_ms, int64_t *out)
     return is_age || strcmp(text, "now") == 0;
 }
 
-static bool read_unix_time(const char *at, int64_t *out)
+static bool read_unix_time(const char *cursor, int64_t *out)
 {
     int64_t seconds = 0;
     int ms = 0;
-    if (!take(&at, "@")) {
+    if (!take(&cursor, "@")) {
         return false;
     }
-    size_t digits = strspn(at, "0123456789");
-    if (digits > 15 || slice_to_i64(slice_of(at, digits), &seconds) != ERR_OK) {
+    size_t digits = strspn(cursor, "0123456789");
+    if (digits > 15 || slice_to_i64(slice_of(cursor, digits), &seconds) != ERR_OK) {
         return false;
     }
-    at += digits;
-    take_fraction(&at, &ms);
+    cursor += digits;
+    take_fraction(&cursor, &ms);
     *out = seconds * 1000 + ms;
-    return *at == 0;
+    return *cursor == 0;
 }
 
-static bool read_iso(const char *at, struct civil *out)
+static bool read_iso(const char *cursor, struct written_time *out)
 {
-    *out = (struct civil){0};
-    if (!take_iso_date(&at, &out->tm) || !is_real_day(&out->tm, -1)) {
+    *out = (struct written_time){0};
+    if (!take_iso_date(&cursor, &out->tm) || !is_real_day(&out->tm, -1)) {
         return false;
     }
-    if (take(&at, "t") || take(&at, " ")) {
-        skip_blanks(&at);
-        return take_clock(&at, out) && take_zone(&at, out) && *at == 0;
+    if (take(&cursor, "t") || take(&cursor, " ")) {
+        skip_blanks(&cursor);
+        return take_clock(&cursor, out) && take_zone(&cursor, out) && *cursor == 0;
     }
-    return *at == 0;
+    return *cursor == 0;
 }
 
-static bool read_time_of_day(const char *at, int64_t now_ms, struct civil *out)
+static bool read_time_of_day(const char *cursor, int64_t now_ms, struct written_time *out)
 {
     time_t now = (time_t)(now_ms / 1000);
     struct tm today;
     localtime_r(&now, &today);
-    *out = (struct civil){
+    *out = (struct written_time){
         .tm = {.tm_year = today.tm_year, .tm_mon = today.tm_mon, .tm_mday = today.tm_mday}};
-    bool is_yesterday = take(&at, "yesterday");
+    bool is_yesterday = take(&cursor, "yesterday");
     out->tm.tm_mday -= is_yesterday ? 1 : 0; /* timegm() normalizes day 0. */
-    if (is_yesterday || take(&at, "today")) {
-        if (!take(&at, "t") && !take(&at, " ")) {
-            return *at == 0;
+    if (is_yesterday || take(&cursor, "today")) {
+        if (!take(&cursor, "t") && !take(&cursor, " ")) {
+            return *cursor == 0;
         }
-        skip_blanks(&at);
+        skip_blanks(&cursor);
     }
-    return take_clock(&at, out) && *at == 0;
+    return take_clock(&cursor, out) && *cursor == 0;
 }
 
 /* Reads the output of date(1). The locale decides whether the month or the day comes first, and
  * whether the year precedes the time or follows the zone. */
-static bool read_date_output(const char *at, struct civil *out)
+static bool read_date_output(const char *cursor, struct written_time *out)
 {
     static const char *const weekdays[] = {"sunday",   "monday", "tuesday",  "wednesday",
                                            "thursday", "friday", "saturday", NULL};
@@ -244,39 +247,40 @@ static bool read_date_output(const char *at, struct civil *out)
                                          "november", "december", NULL};
     struct tm *tm = &out->tm;
     int weekday = -1;
-    *out = (struct civil){0};
-    if (take_name(&at, weekdays, &weekday) && take(&at, ",")) {
-        skip_blanks(&at);
+    *out = (struct written_time){0};
+    if (take_name(&cursor, weekdays, &weekday) && take(&cursor, ",")) {
+        skip_blanks(&cursor);
     }
-    bool has_month = take_name(&at, months, &tm->tm_mon);
-    if (!take_number(&at, 1, 2, 31, &tm->tm_mday) || !take(&at, " ")) {
+    bool has_month = take_name(&cursor, months, &tm->tm_mon);
+    if (!take_number(&cursor, 1, 2, 31, &tm->tm_mday) || !take(&cursor, " ")) {
         return false;
     }
-    skip_blanks(&at);
-    if (!has_month && !take_name(&at, months, &tm->tm_mon)) {
+    skip_blanks(&cursor);
+    if (!has_month && !take_name(&cursor, months, &tm->tm_mon)) {
         return false;
     }
-    bool has_year = take_year(&at, tm);
-    skip_blanks(&at);
-    return take_clock(&at, out) && take_zone(&at, out) && (has_year || take_year(&at, tm)) &&
-           *at == 0 && is_real_day(tm, weekday);
+    bool has_year = take_year(&cursor, tm);
+    skip_blanks(&cursor);
+    return take_clock(&cursor, out) && take_zone(&cursor, out) &&
+           (has_year || take_year(&cursor, tm)) && *cursor == 0 && is_real_day(tm, weekday);
 }
 
 /* Reads a file name that contains exactly one stamp of the form 2026-12-23T104100Z. */
-static bool read_file_name(const char *name, struct civil *out)
+static bool read_file_name(const char *name, struct written_time *out)
 {
     size_t count = 0;
     if (name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789._-")] != 0) {
         return false;
     }
     for (const char *start = name; *start != 0; start++) {
-        const char *at = start;
+        const char *cursor = start;
         struct tm tm = {0};
-        if ((start == name || !isdigit((unsigned char)start[-1])) && take_iso_date(&at, &tm) &&
-            take(&at, "t") && take_number(&at, 2, 2, 23, &tm.tm_hour) &&
-            take_number(&at, 2, 2, 59, &tm.tm_min) && take_number(&at, 2, 2, 59, &tm.tm_sec) &&
-            take(&at, "z") && is_real_day(&tm, -1)) {
-            *out = (struct civil){.tm = tm, .has_clock = true, .has_offset = true};
+        if ((start == name || !isdigit((unsigned char)start[-1])) && take_iso_date(&cursor, &tm) &&
+            take(&cursor, "t") && take_number(&cursor, 2, 2, 23, &tm.tm_hour) &&
+            take_number(&cursor, 2, 2, 59, &tm.tm_min) &&
+            take_number(&cursor, 2, 2, 59, &tm.tm_sec) && take(&cursor, "z") &&
+            is_real_day(&tm, -1)) {
+            *out = (struct written_time){.tm = tm, .has_clock = true, .has_offset = true};
             count++;
         }
     }
@@ -285,7 +289,7 @@ static bool read_file_name(const char *name, struct civil *out)
 
 /* ---- zones --------------------------------------------------------------------------------------- */
 
-static struct tm local_at(int64_t seconds)
+static struct tm local_time_at(int64_t seconds)
 {
     time_t time = (time_t)seconds;
     struct tm tm = {0};
@@ -313,8 +317,8 @@ static bool find_unique_zone(const char *name, int *east_s)
     return false;
 }
 
-static FALLIBLE reject_local(const char *problem, int64_t one_s, int64_t other_s,
-                             struct errbuf *why)
+static FALLIBLE fail_with_candidates(const char *problem, int64_t one_s, int64_t other_s,
+                                     struct errbuf *why)
 {
     struct buf candidates = {0};
     time_text_print(1000 * MIN(one_s, other_s), &candidates);
@@ -325,43 +329,47 @@ static FALLIBLE reject_local(const char *problem, int64_t one_s, int64_t other_s
     return err;
 }
 
-/* Applies the zone. mktime(3) would silently pick one reading of a repeated or skipped time, so this
- * function tries the offsets that apply a day earlier and a day later. */
-static FALLIBLE resolve(const struct civil *civil, int64_t *seconds_out, struct errbuf *why)
+/* Converts a written time to seconds since 1970. mktime(3) would silently pick one meaning of a local time that is
+ * repeated or skipped. So this function computes two instants, with the UTC offsets of a day earlier and a day
+ * later. An instant "fits" if the local clock then shows the written time, and the written zone name if there is
+ * one. */
+static FALLIBLE apply_zone(const struct written_time *written_time, int64_t *seconds_out,
+                           struct errbuf *why)
 {
-    struct tm copy = civil->tm;
-    int64_t wall = timegm(&copy);
-    if (civil->has_offset) {
-        *seconds_out = wall - civil->east_s;
+    struct tm copy = written_time->tm;
+    int64_t as_utc = timegm(&copy);
+    if (written_time->has_offset) {
+        *seconds_out = as_utc - written_time->east_s;
         return ERR_OK;
     }
-    bool has_name = civil->zone_name[0] != 0;
-    int64_t readings[2] = {wall - local_at(wall - DAY_S).tm_gmtoff,
-                           wall - local_at(wall + DAY_S).tm_gmtoff};
+    bool has_name = written_time->zone_name[0] != 0;
+    int64_t instants[2] = {as_utc - local_time_at(as_utc - DAY_S).tm_gmtoff,
+                           as_utc - local_time_at(as_utc + DAY_S).tm_gmtoff};
     bool fits[2];
     for (size_t i = 0; i < 2; i++) {
-        struct tm local = local_at(readings[i]);
-        fits[i] = readings[i] + local.tm_gmtoff == wall &&
-                  (!has_name || strcasecmp(local.tm_zone, civil->zone_name) == 0);
+        struct tm local = local_time_at(instants[i]);
+        fits[i] = instants[i] + local.tm_gmtoff == as_utc &&
+                  (!has_name || strcasecmp(local.tm_zone, written_time->zone_name) == 0);
     }
     int east_s = 0;
-    if (fits[0] != fits[1] || (fits[0] && readings[0] == readings[1])) {
-        *seconds_out = readings[fits[0] ? 0 : 1];
-    } else if (!civil->has_clock) {
-        *seconds_out = readings[0]; /* A day has a start even if midnight is repeated or skipped. */
+    /* The time is unambiguous if only one instant fits, or if both fit and are equal. */
+    if (fits[0] != fits[1] || (fits[0] && instants[0] == instants[1])) {
+        *seconds_out = instants[fits[0] ? 0 : 1];
+    } else if (!written_time->has_clock) {
+        *seconds_out = instants[0]; /* A day has a start even if midnight is repeated or skipped. */
     } else if (fits[0]) {
-        return reject_local("is ambiguous, because the local clock was set back", readings[0],
-                            readings[1], why);
+        return fail_with_candidates("is ambiguous, because the local clock was set back",
+                                    instants[0], instants[1], why);
     } else if (!has_name) {
-        return reject_local("does not exist, because the local clock was set forward", readings[0],
-                            readings[1], why);
-    } else if (find_unique_zone(civil->zone_name, &east_s)) {
-        *seconds_out = wall - east_s;
+        return fail_with_candidates("does not exist, because the local clock was set forward",
+                                    instants[0], instants[1], why);
+    } else if (find_unique_zone(written_time->zone_name, &east_s)) {
+        *seconds_out = as_utc - east_s;
     } else {
         return errf(
             why, ERR_INVALID,
             "has the unknown or ambiguous time zone %s: use UTC or an offset such as -06:00",
-            civil->zone_name);
+            written_time->zone_name);
     }
     return ERR_OK;
 }
@@ -400,27 +408,27 @@ static FALLIBLE parse(struct slice text, int64_t now_ms, int64_t *out, struct er
 {
     char copy[TEXT_MAX] = "";
     char name[TEXT_MAX] = "";
-    struct civil civil;
+    struct written_time written_time;
     int64_t seconds = 0;
     normalize(text, copy);
     normalize(base_name(text), name);
     if (read_age(copy, now_ms, out) || read_unix_time(copy, out)) {
         return ERR_OK;
     }
-    if (!read_iso(copy, &civil) && !read_time_of_day(copy, now_ms, &civil) &&
-        !read_date_output(copy, &civil) && !read_file_name(name, &civil)) {
+    if (!read_iso(copy, &written_time) && !read_time_of_day(copy, now_ms, &written_time) &&
+        !read_date_output(copy, &written_time) && !read_file_name(name, &written_time)) {
         return errf(why, ERR_INVALID,
                     "is not a valid time: use '10 minutes ago', 1.5h, 10:30, 'yesterday 10:30', "
                     "2026-12-23T10:30Z, @1798021800 or the output of the `date` command");
     }
-    TRY(resolve(&civil, &seconds, why));
-    *out = seconds * 1000 + civil.ms;
+    TRY(apply_zone(&written_time, &seconds, why));
+    *out = seconds * 1000 + written_time.ms;
     return ERR_OK;
 }
 
 FALLIBLE time_text_parse(struct slice text, int64_t now_ms, int64_t *out, struct errbuf *why)
 {
-    struct errbuf problem = {"is in the future"};
+    struct errbuf problem = {"is in the future"}; /* unless parse() fails and replaces it */
     int64_t ms = 0;
     if (parse(text, now_ms, &ms, &problem) != ERR_OK || ms > now_ms) {
         return errf(why, ERR_INVALID, "\"%.*s\" %s", (int)MIN(text.len, QUOTED_MAX),
@@ -453,7 +461,7 @@ void time_text_print(int64_t ms, struct buf *out)
 {
     int64_t seconds = floor_seconds(ms);
     /* RFC 3339 offsets have no seconds, which some historical zones have. */
-    int east_min = (int)(local_at(seconds).tm_gmtoff / 60);
+    int east_min = (int)(local_time_at(seconds).tm_gmtoff / 60);
     print_wall(seconds + (int64_t)east_min * 60, ' ', out);
     buf_printf(out, "%c%02d:%02d", east_min < 0 ? '-' : '+', abs(east_min) / 60,
                abs(east_min) % 60);

@@ -26,7 +26,7 @@ struct hunk {
 };
 
 /* Removes the levels that do not enclose the line. Returns the line without indentation and dashes. */
-static struct slice path_leave(struct yaml_path *path, struct slice line)
+static struct slice path_pop_levels(struct yaml_path *path, struct slice line)
 {
     size_t column = 0;
     while (column < line.len &&
@@ -39,9 +39,10 @@ static struct slice path_leave(struct yaml_path *path, struct slice line)
     return slice_skip(line, column);
 }
 
-static void path_follow(struct yaml_path *path, struct slice line)
+/* Updates the path for the next line: leaves the levels that end, and enters the key of a "key:" or "key: |" line. */
+static void path_update(struct yaml_path *path, struct slice line)
 {
-    struct slice rest = path_leave(path, line);
+    struct slice rest = path_pop_levels(path, line);
     size_t column = line.len - rest.len;
     const uint8_t *block = rest.len == 0 ? NULL : memmem(rest.data, rest.len, ": |", 3);
     if (block != NULL) {
@@ -53,9 +54,10 @@ static void path_follow(struct yaml_path *path, struct slice line)
     }
 }
 
+/* Appends the dotted path that encloses `line`. It works on a copy of the path. */
 static void path_print(struct yaml_path path, struct slice line, struct buf *out)
 {
-    path_leave(&path, line);
+    path_pop_levels(&path, line);
     for (size_t i = 0; i < path.count && out->len <= 4 * PATH_COLUMNS; i++) {
         struct slice key = path.levels[i].key;
         buf_append_str(out, i == 0 ? "" : ".");
@@ -107,8 +109,9 @@ static void print_hunks(const struct comparison *comparison, size_t context, str
                 path_print(path, line, &hunk.path);
             }
             if (run.op != LINE_REMOVED && (kind == DECODE_KUBERNETES || kind == DECODE_PROTOBUF)) {
-                path_follow(&path, line);
+                path_update(&path, line);
             }
+            /* Show changed lines, and `context` equal lines after and before a change. Any other line ends the hunk. */
             if (run.op != LINE_EQUAL || (i > 0 && j < context) ||
                 (i + 1 < diff->run_count && run.count - j <= context)) {
                 hunk_add(&hunk, run.op, line);

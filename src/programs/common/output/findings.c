@@ -1,3 +1,6 @@
+/* A finding is one problem that a rule of programs/diagnosis has detected. findings_print() folds each finding that
+ * is an effect of another into its cause. If the report is then too long, it merges equal findings of different
+ * members, and drops items one at a time until the report fits. */
 #include "programs/common/output/findings.h"
 
 #include "programs/common/output/readable.h"
@@ -9,6 +12,7 @@
 /* A longer list of rules is only counted. */
 #define RULES_LISTED_MAX 5
 
+/* Wraps `text` at FINDINGS_COLUMNS. The first line begins with `first`, and the others with `indent`. */
 static void wrap_hanging(const char *first, const char *indent, const char *text, struct buf *out)
 {
     struct buf word = {0};
@@ -72,7 +76,7 @@ static void print_details(const struct finding *finding, struct buf *out)
     buf_fini(&text);
 }
 
-static bool is_repetition(const struct finding *a, const struct finding *b)
+static bool differs_only_in_member(const struct finding *a, const struct finding *b)
 {
     return a->severity == b->severity && a->member[0] != 0 && b->member[0] != 0 &&
            strcmp(a->member, b->member) != 0 && strcmp(a->rule, b->rule) == 0 &&
@@ -87,19 +91,20 @@ struct diagnosis findings_merge(struct arena *arena, const struct diagnosis *dia
     out.finding_count = 0;
     for (size_t i = 0; i < diagnosis->finding_count;) {
         const struct finding *first = &diagnosis->findings[i++];
-        struct finding *one = &merged[out.finding_count++];
+        struct finding *copy = &merged[out.finding_count++];
         size_t others = 0;
-        *one = *first;
-        while (i < diagnosis->finding_count && is_repetition(first, &diagnosis->findings[i])) {
-            one->member =
-                arena_printf(arena, "%s, %s", one->member, diagnosis->findings[i++].member);
+        *copy = *first;
+        while (i < diagnosis->finding_count &&
+               differs_only_in_member(first, &diagnosis->findings[i])) {
+            copy->member =
+                arena_printf(arena, "%s, %s", copy->member, diagnosis->findings[i++].member);
             others++;
         }
-        if (others > 0 && strlen(one->member) > NAMES_LEN_MAX) {
-            one->member = arena_printf(arena, "%s and %zu more", first->member, others);
+        if (others > 0 && strlen(copy->member) > NAMES_LEN_MAX) {
+            copy->member = arena_printf(arena, "%s and %zu more", first->member, others);
         }
         if (others > 0) {
-            one->evidence = arena_printf(arena, "%s: %s", first->member, first->evidence);
+            copy->evidence = arena_printf(arena, "%s: %s", first->member, first->evidence);
         }
     }
     return out;
@@ -128,6 +133,7 @@ static struct diagnosis fold_effects(struct arena *arena, const struct diagnosis
 {
     size_t count = diagnosis->finding_count;
     struct finding *folded = arena_zalloc(arena, (count + 1) * sizeof(*folded));
+    /* For a root cause, the text about its effects. NULL for an effect. */
     const char **effects = (const char **)arena_zalloc(arena, (count + 1) * sizeof(*effects));
     struct diagnosis out = *diagnosis;
     for (size_t i = 0; i < count; i++) {
@@ -146,9 +152,9 @@ static struct diagnosis fold_effects(struct arena *arena, const struct diagnosis
     out.finding_count = 0;
     for (size_t i = 0; i < count; i++) {
         if (effects[i] != NULL) {
-            struct finding *one = &folded[out.finding_count++];
-            *one = diagnosis->findings[i];
-            one->evidence = arena_printf(arena, "%s%s", one->evidence, effects[i]);
+            struct finding *copy = &folded[out.finding_count++];
+            *copy = diagnosis->findings[i];
+            copy->evidence = arena_printf(arena, "%s%s", copy->evidence, effects[i]);
         }
     }
     return out;
@@ -198,9 +204,9 @@ static void print_unchecked(const struct unchecked *group, struct buf *out)
 
 /* The numbers of items that are shown. */
 struct layout {
-    size_t details;
-    size_t findings;
-    size_t unchecked;
+    size_t details;   /* findings that are printed in full */
+    size_t findings;  /* findings that have at least a headline */
+    size_t unchecked; /* groups of rules that could not be checked */
 };
 
 static void print_layout(const struct diagnosis *diagnosis, struct layout layout, struct buf *out)
@@ -231,8 +237,8 @@ static void print_layout(const struct diagnosis *diagnosis, struct layout layout
     }
 }
 
-/* Returns false if nothing more can be left out. */
-static bool shrink(struct layout *layout)
+/* Shows one item less, the least important first. Returns false if nothing more can be left out. */
+static bool drop_one_item(struct layout *layout)
 {
     size_t *part = layout->details > 2     ? &layout->details
                    : layout->unchecked > 2 ? &layout->unchecked
@@ -269,7 +275,7 @@ void findings_print(const struct diagnosis *diagnosis, size_t rows, struct buf *
         do {
             buf_reset(&text);
             print_layout(&merged, layout, &text);
-        } while (count_lines(&text) > rows && shrink(&layout));
+        } while (count_lines(&text) > rows && drop_one_item(&layout));
     }
     arena_fini(&arena);
     buf_append_slice(out, buf_slice(&text));

@@ -21,7 +21,7 @@ struct hints {
     const char *remedy; /* of the last error that has one */
 };
 
-static struct hint *hint_of(struct hints *hints, const char *endpoint)
+static struct hint *find_or_add_hint(struct hints *hints, const char *endpoint)
 {
     LIST_FOR_EACH (&hints->list, node) {
         struct hint *hint = CONTAINER_OF(node, struct hint, link);
@@ -48,10 +48,11 @@ static void print_lines(struct ctl *ctl, const char *prefix, struct slice text)
     ctl__flush(ctl);
 }
 
+/* Prints a client's waits and reconnections immediately, and keeps its last failure for hints_close(). */
 static void hints_on_notice(struct client_observer *observer, const struct client_notice *notice)
 {
     struct hints *hints = CONTAINER_OF(observer, struct hints, observer);
-    struct hint *hint = hint_of(hints, notice->endpoint);
+    struct hint *hint = find_or_add_hint(hints, notice->endpoint);
     buf_reset(&hint->failure);
     if (notice->kind == CLIENT_NOTICE_FAILED) {
         hints->settings = notice->settings;
@@ -86,6 +87,7 @@ void hints_close(struct ctl *ctl, int code)
     }
     LIST_FOR_EACH (&hints->list, node) {
         struct hint *hint = CONTAINER_OF(node, struct hint, link);
+        /* Skip a failure that was already printed as the reason for a wait. */
         if (code != CTL_OK && !slice_eq(buf_slice(&hint->failure), buf_slice(&hint->waiting))) {
             print_lines(ctl, "Hint: ", buf_slice(&hint->failure));
         }
@@ -116,7 +118,7 @@ void hints_note_errors(struct ctl *ctl, const char *text)
 void hints_note_client(struct ctl *ctl, const struct client *client)
 {
     if (ctl->hints != NULL) {
-        struct hint *hint = hint_of(ctl->hints, client_endpoint_text(client, 0));
+        struct hint *hint = find_or_add_hint(ctl->hints, client_endpoint_text(client, 0));
         buf_reset(&hint->failure);
         client_explain(client, "\n", &hint->failure);
     }

@@ -7,7 +7,7 @@
 #define NORMAL_SCREEN "\033[?1049l"
 #define HIDE_CURSOR "\033[?25l"
 #define SHOW_CURSOR "\033[?25h"
-#define CUT_LINES "\033[?7l" /* at the right edge */
+#define NO_WRAP "\033[?7l" /* at the right edge */
 #define WRAP_LINES "\033[?7h"
 #define TO_TOP "\033[H"
 #define ERASE_TO_LINE_END "\033[K"
@@ -25,7 +25,8 @@ static void on_key(void *arg)
     live->has_key = true;
 }
 
-static void await_key(struct live *live)
+/* Arranges for on_key() to be called when input is available. It does not block. */
+static void watch_for_key(struct live *live)
 {
     const struct terminal *terminal = live->ctl->terminal;
     live->has_key = false;
@@ -44,8 +45,8 @@ bool live_open(struct live *live, struct ctl *ctl)
         return false;
     }
     terminal->on_interrupt(terminal->ctx, ctl->env, on_signal, live);
-    buf_append_str(&ctl->out, ALTERNATE_SCREEN HIDE_CURSOR CUT_LINES);
-    await_key(live);
+    buf_append_str(&ctl->out, ALTERNATE_SCREEN HIDE_CURSOR NO_WRAP);
+    watch_for_key(live);
     return true;
 }
 
@@ -92,6 +93,6 @@ void live_turn(struct live *live)
         live->is_over = true;
     } else {
         live->key = keys[count - 1];
-        await_key(live);
+        watch_for_key(live);
     }
 }

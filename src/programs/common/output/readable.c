@@ -45,24 +45,24 @@ bool readable_is_yaml_text(struct slice text)
 
 void readable_line(struct slice bytes, size_t columns, struct buf *out)
 {
-    bool is_plain = true;
-    size_t at = utf8_printable_len(slice_of(bytes.data, MIN(bytes.len, columns)));
-    size_t width = at;
-    while (at < bytes.len && width < columns) {
+    bool needs_no_quotes = true;
+    size_t shown_len = utf8_printable_len(slice_of(bytes.data, MIN(bytes.len, columns)));
+    size_t width = shown_len;
+    while (shown_len < bytes.len && width < columns) {
         uint32_t rune = 0;
-        size_t len = utf8_decode(slice_skip(bytes, at), &rune);
-        is_plain = is_plain && len > 0 && !decode_is_control(rune);
-        width += len == 0 ? 4 : width_of_rune(rune);
+        size_t len = utf8_decode(slice_skip(bytes, shown_len), &rune);
+        needs_no_quotes = needs_no_quotes && len > 0 && !decode_is_control(rune);
+        width += len == 0 ? 4 : width_of_rune(rune); /* An invalid byte is shown as \xNN. */
         /* Zero-width characters count as one column, so that the length of the line is bounded. */
         width += len > 0 && width_of_rune(rune) == 0;
-        at += len == 0 ? 1 : len;
+        shown_len += len == 0 ? 1 : len;
     }
-    if (is_plain) {
-        buf_append(out, bytes.data, at);
+    if (needs_no_quotes) {
+        buf_append(out, bytes.data, shown_len);
     } else {
-        go_quote(slice_of(bytes.data, at), out);
+        go_quote(slice_of(bytes.data, shown_len), out);
     }
-    buf_append_str(out, at < bytes.len ? "…" : "");
+    buf_append_str(out, shown_len < bytes.len ? "…" : "");
 }
 
 /* Appends the text, with an escape in JSON's or Go's syntax for each unsafe character. */

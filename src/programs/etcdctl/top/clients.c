@@ -17,12 +17,12 @@
 #define USER_COLUMNS_MIN 8
 #define HIDDEN "only users with the role root may see the clients"
 
-static bool has_report(const struct member *member)
+static bool has_report(const struct member_row *member)
 {
     return member->report != NULL;
 }
 
-static double per_second(const struct member *member, uint64_t count)
+static double per_second(const struct member_row *member, uint64_t count)
 {
     return (double)count * (double)NS_PER_SEC / (double)member->usage->interval_ns;
 }
@@ -37,7 +37,7 @@ static void show_latency_bound(uint64_t bound_ns, struct buf *out)
     buf_printf(out, "%6s  ", text);
 }
 
-static void show_rate_and_latencies(const struct member *member,
+static void show_rate_and_latencies(const struct member_row *member,
                                     const struct request_latencies *latencies, struct buf *out)
 {
     if (latencies == NULL || latencies->count == 0) {
@@ -53,7 +53,7 @@ void clients_show_latencies(const struct members *members, struct buf *out)
 {
     bool has_title = false;
     for (size_t i = 0; i < members->count; i++) {
-        const struct member *member = &members->list[i];
+        const struct member_row *member = &members->list[i];
         if (!has_report(member)) {
             continue;
         }
@@ -70,7 +70,7 @@ void clients_show_latencies(const struct members *members, struct buf *out)
     }
 }
 
-static void json_rate_and_latencies(const char *name, const struct member *member,
+static void json_rate_and_latencies(const char *name, const struct member_row *member,
                                     const struct request_latencies *latencies, struct buf *out)
 {
     if (latencies == NULL) {
@@ -85,7 +85,7 @@ static void json_rate_and_latencies(const char *name, const struct member *membe
     buf_append_byte(out, '}');
 }
 
-void clients_json_latencies(const struct member *member, struct buf *out)
+void clients_json_latencies(const struct member_row *member, struct buf *out)
 {
     if (has_report(member)) {
         json_rate_and_latencies("reads", member, member->reads, out);
@@ -132,8 +132,8 @@ static int compare_rows(const void *left, const void *right)
 }
 
 /* Adds a client's usage on one member to the row of its address and user, which is created if necessary. */
-static void rows_add(struct client_rows *rows, const struct member *member, struct slice address,
-                     struct slice user, const Etcdcpb__ClientUsage *client)
+static void rows_add(struct client_rows *rows, const struct member_row *member,
+                     struct slice address, struct slice user, const Etcdcpb__ClientUsage *client)
 {
     struct client_row *row = rows->list;
     while (row < rows->list + rows->count &&
@@ -162,7 +162,7 @@ static void rows_add(struct client_rows *rows, const struct member *member, stru
     row->watches += client->watches;
 }
 
-static void rows_add_usage(struct client_rows *rows, const struct member *member)
+static void rows_add_usage(struct client_rows *rows, const struct member_row *member)
 {
     const struct usage_delta *usage = member->usage;
     for (size_t i = 0; i < usage->count; i++) {
@@ -181,12 +181,12 @@ static void rows_collect(const struct members *members, size_t limit, struct cli
     size_t count = 0;
     *rows = (struct client_rows){0};
     for (size_t i = 0; i < members->count; i++) {
-        const struct member *member = &members->list[i];
+        const struct member_row *member = &members->list[i];
         count += has_report(member) ? member->usage->count + 1 : 0;
     }
     rows->list = mem_array(count + 1, sizeof(*rows->list));
     for (size_t i = 0; i < members->count; i++) {
-        const struct member *member = &members->list[i];
+        const struct member_row *member = &members->list[i];
         if (has_report(member)) {
             rows->are_known = true;
             rows->are_hidden = rows->are_hidden || member->report->hides_clients;

@@ -13,7 +13,7 @@ void clients_show_latencies(const struct members *members, struct buf *out);
 void clients_show(const struct members *members, size_t limit, struct buf *out);
 
 /* Each appends the same data as fields of a JSON object, with a comma before each field. */
-void clients_json_latencies(const struct member *member, struct buf *out);
+void clients_json_latencies(const struct member_row *member, struct buf *out);
 void clients_json(const struct members *members, size_t limit, struct buf *out);
 
 #endif

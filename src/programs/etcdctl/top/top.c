@@ -117,7 +117,7 @@ static struct slice watch_problem(const struct top *top)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static const char *role_of(const struct top *top, const struct member *member)
+static const char *role_of(const struct top *top, const struct member_row *member)
 {
     const struct health *cluster = &top->members.result->health;
     switch (member->health->state) {
@@ -139,7 +139,7 @@ static const char *role_of(const struct top *top, const struct member *member)
 }
 
 /* Appends the member's alarms, or the reason why there is no status. */
-static void append_errors(const struct top *top, const struct member *member, struct buf *out)
+static void append_errors(const struct top *top, const struct member_row *member, struct buf *out)
 {
     const Etcdserverpb__StatusResponse *status = member->health->status;
     if (member->health->state == HEALTH_MEMBER_UNREACHABLE) {
@@ -173,7 +173,7 @@ static void show_size(int64_t size, struct buf *out)
 }
 
 /* Returns the member's mean WAL fsync latency, or a negative number if it has not synced recently. */
-static double fsync_seconds_of(const struct top *top, const struct member *member)
+static double fsync_seconds_of(const struct top *top, const struct member_row *member)
 {
     const struct diagnosis *diagnosis = top->members.diagnosis;
     for (size_t i = 0; i < diagnosis->reading_count; i++) {
@@ -196,9 +196,9 @@ static void show_duration(double seconds, struct buf *out)
     }
 }
 
-static void show_status(const struct top *top, const struct member *member, struct buf *out)
+static void show_status(const struct top *top, const struct member_row *member, struct buf *out)
 {
-    const struct member *leader = members_leader(&top->members);
+    const struct member_row *leader = members_leader(&top->members);
     const Etcdserverpb__StatusResponse *status = member->health->status;
     if (status == NULL || leader == NULL) {
         buf_printf(out, " %5s", "-");
@@ -246,7 +246,7 @@ static void show_members(const struct top *top, struct buf *out)
     buf_printf(out, "  %-11s %5s %9s %6s %6s %7s %7s%s\n", "ROLE", "LAG", "APPLIED/S", "RTT",
                "FSYNC", "SIZE", "IN USE", has_version ? " VERSION" : "");
     for (size_t i = 0; i < top->members.count; i++) {
-        const struct member *member = &top->members.list[i];
+        const struct member_row *member = &top->members.list[i];
         const Etcdserverpb__StatusResponse *status = member->health->status;
         show_cell(slice_str(member->name), columns, out);
         buf_printf(out, "  %-11s", role_of(top, member));
@@ -352,9 +352,9 @@ static void json_text(const char *name, struct slice text, struct buf *out)
     readable_member(name, text, out);
 }
 
-static void json_member(const struct top *top, const struct member *member, struct buf *out)
+static void json_member(const struct top *top, const struct member_row *member, struct buf *out)
 {
-    const struct member *leader = members_leader(&top->members);
+    const struct member_row *leader = members_leader(&top->members);
     const Etcdserverpb__StatusResponse *status = member->health->status;
     struct buf errors = {0};
     buf_append_byte(out, '{');
