@@ -15,22 +15,23 @@
 
 /* The proxy serves the methods of codec/proto/methods.def. It forwards those without a row here unchanged. */
 static const struct {
-    enum rewrite_kind keys;
+    enum rewrite_kind rewrite; /* where the messages have keys, for --namespace (rewrite.h) */
     const struct grpc_handler *handler; /* NULL: the call is forwarded. */
-} treatments[METHOD_COUNT] = {
-    [METHOD_RANGE] = {.keys = REWRITE_RANGE},
-    [METHOD_PUT] = {.keys = REWRITE_PUT},
-    [METHOD_DELETE] = {.keys = REWRITE_DELETE},
-    [METHOD_TXN] = {.keys = REWRITE_TXN},
-    [METHOD_LEASE_TIME_TO_LIVE] = {.keys = REWRITE_LEASE},
+} method_overrides[METHOD_COUNT] = {
+    [METHOD_RANGE] = {.rewrite = REWRITE_RANGE},
+    [METHOD_PUT] = {.rewrite = REWRITE_PUT},
+    [METHOD_DELETE] = {.rewrite = REWRITE_DELETE},
+    [METHOD_TXN] = {.rewrite = REWRITE_TXN},
+    [METHOD_LEASE_TIME_TO_LIVE] = {.rewrite = REWRITE_LEASE},
     [METHOD_WATCH] = {.handler = &proxy__watch_handler},
     [METHOD_LEASE_KEEP_ALIVE] = {.handler = &proxy__renewal_handler},
     [METHOD_MEMBER_LIST] = {.handler = &proxy__member_list_handler},
 };
 
+/* One method as registered with the server. A handler finds it through its call: see binding_of(). */
 struct binding {
     const struct method *method;
-    enum rewrite_kind keys;
+    enum rewrite_kind rewrite;
     struct rpc_counters *counters;
     struct grpc_method registered; /* Its tag is the binding. */
     struct grpc_service service;
@@ -106,13 +107,13 @@ size_t proxy__metadata(const struct grpc_call *call,
 
 /* Counts the call and rewrites its request for the cluster. Returns false after failing the call for a malformed
  * request. */
-static bool prepare(struct grpc_call *call, struct slice message, struct slice *out)
+static bool begin_call(struct grpc_call *call, struct slice message, struct slice *out)
 {
     struct errbuf why;
     proxy__started(call);
     proxy__received(call);
-    if (rewrite_request(grpc_call_arena(call), &proxy__of(call)->rewriting, binding_of(call)->keys,
-                        message, out, &why) == ERR_OK) {
+    if (rewrite_request(grpc_call_arena(call), &proxy__of(call)->rewriting,
+                        binding_of(call)->rewrite, message, out, &why) == ERR_OK) {
         return true;
     }
     proxy__finish(
@@ -134,17 +135,17 @@ struct unary {
 };
 
 /* The keys of a RangeRequest, PutRequest or DeleteRangeRequest, which use the same field numbers for them. */
-struct keys {
+struct key_range {
     struct slice from;
     struct slice end;
     bool is_serializable; /* RangeRequest only */
 };
 
-static struct keys keys_of(struct slice message, enum rewrite_kind kind)
+static struct key_range request_keys(struct slice message, enum rewrite_kind kind)
 {
     struct pbwire_iter fields = pbwire_iter_init(message);
     struct pbwire_field field;
-    struct keys keys = {0};
+    struct key_range keys = {0};
     while (pbwire_next(&fields, &field)) {
         if (field.number == 1 && field.type == PBWIRE_BYTES) {
             keys.from = field.bytes;
@@ -157,24 +158,25 @@ static struct keys keys_of(struct slice message, enum rewrite_kind kind)
     return keys;
 }
 
-/* Invalidates the cache entries that the call may change. It runs both before and after the call. */
-static void forget_changed(const struct unary *unary)
+/* Invalidates the cache entries that the call may change: the keys of a Put or DeleteRange, and all entries for any
+ * other write. It runs both before and after the call. */
+static void invalidate_cache(const struct unary *unary)
 {
     const struct binding *binding = binding_of(unary->call);
     struct range_cache *cache = proxy__of(unary->call)->cache;
-    if (binding->keys == REWRITE_PUT || binding->keys == REWRITE_DELETE) {
-        struct keys keys = keys_of(unary->upstream.request, binding->keys);
+    if (binding->rewrite == REWRITE_PUT || binding->rewrite == REWRITE_DELETE) {
+        struct key_range keys = request_keys(unary->upstream.request, binding->rewrite);
         range_cache_forget(cache, keys.from, keys.end);
     } else if (!binding->method->is_repeatable || binding->method->id == METHOD_LEASE_REVOKE) {
         range_cache_forget_all(cache);
     }
 }
 
-static void reply_with(struct grpc_call *call, struct slice reply)
+static void rewrite_and_reply(struct grpc_call *call, struct slice reply)
 {
     struct errbuf why;
     if (rewrite_reply(grpc_call_arena(call), proxy__of(call)->rewriting.prefix,
-                      binding_of(call)->keys, reply, &reply, &why) == ERR_OK) {
+                      binding_of(call)->rewrite, reply, &reply, &why) == ERR_OK) {
         proxy__reply(call, reply);
     } else {
         proxy__finish(call, GRPC_INTERNAL, why.text);
@@ -187,19 +189,19 @@ static bool reply_from_cache(struct unary *unary)
     struct grpc_call *call = unary->call;
     struct slice request = unary->upstream.request;
     struct slice reply;
-    if (binding_of(call)->keys != REWRITE_RANGE || grpc_call_token(call).len > 0) {
+    if (binding_of(call)->rewrite != REWRITE_RANGE || grpc_call_token(call).len > 0) {
         return false;
     }
     struct grpc_proxy *proxy = proxy__of(call);
-    struct keys keys = keys_of(request, REWRITE_RANGE);
-    bool is_known =
+    struct key_range keys = request_keys(request, REWRITE_RANGE);
+    bool is_cached =
         keys.is_serializable
             ? range_cache_find(proxy->cache, request, keys.from, keys.end, &reply, &unary->ticket)
             : proxy->leasing != NULL && leasing_find(proxy->leasing, request, &reply);
-    if (!is_known) {
+    if (!is_cached) {
         return false;
     }
-    reply_with(call, reply);
+    rewrite_and_reply(call, reply);
     return true;
 }
 
@@ -208,7 +210,7 @@ static void unary_done(struct client_call *upstream, const struct client_result 
 {
     const struct unary *unary = upstream->ctx;
     struct grpc_call *call = unary->call;
-    forget_changed(unary);
+    invalidate_cache(unary);
     if (unary->large != NULL && large_response_finish(unary->large, result, reply)) {
         return;
     }
@@ -220,20 +222,22 @@ static void unary_done(struct client_call *upstream, const struct client_result 
         logins_record(proxy__of(call)->logins, upstream->request, reply);
     }
     range_cache_fill(proxy__of(call)->cache, upstream->request, unary->ticket, reply);
-    reply_with(call, reply);
+    rewrite_and_reply(call, reply);
 }
 
+/* Sends the call to the cluster. A KV call goes through the leasing cache if that takes it, and is otherwise
+ * prepared for a response too large to buffer. */
 static void start_unary(struct unary *unary)
 {
     struct grpc_proxy *proxy = proxy__of(unary->call);
-    enum rewrite_kind keys = binding_of(unary->call)->keys;
-    bool is_kv = keys != REWRITE_NONE && keys != REWRITE_LEASE;
+    enum rewrite_kind rewrite = binding_of(unary->call)->rewrite;
+    bool is_kv = rewrite != REWRITE_NONE && rewrite != REWRITE_LEASE;
     if (proxy->leasing != NULL && is_kv) {
-        unary->leased = leasing_call_start(proxy->leasing, &unary->upstream, keys,
+        unary->leased = leasing_call_start(proxy->leasing, &unary->upstream, rewrite,
                                            grpc_call_token(unary->call).len > 0);
     }
     if (unary->leased == NULL) {
-        unary->large = is_kv ? large_response_expect(unary->call, &unary->upstream, keys) : NULL;
+        unary->large = is_kv ? large_response_expect(unary->call, &unary->upstream, rewrite) : NULL;
         client_call_start(proxy->client, &unary->upstream);
     }
 }
@@ -241,7 +245,7 @@ static void start_unary(struct unary *unary)
 static void unary_message(struct grpc_call *call, struct slice message)
 {
     struct slice request;
-    if (!prepare(call, message, &request)) {
+    if (!begin_call(call, message, &request)) {
         return;
     }
     struct unary *unary = ARENA_NEW(grpc_call_arena(call), struct unary);
@@ -259,7 +263,7 @@ static void unary_message(struct grpc_call *call, struct slice message)
     if (reply_from_cache(unary)) {
         return;
     }
-    forget_changed(unary);
+    invalidate_cache(unary);
     grpc_call_set_data(call, unary);
     start_unary(unary);
 }
@@ -281,109 +285,117 @@ static const struct grpc_handler unary_handler = {
 
 /* ---- response streams ------------------------------------------------------------------------ */
 
-/* A forwarded server-streaming call. It lives in the call's arena. */
-struct replies {
+/* A forwarded server-streaming call. It lives in the call's arena. The member's stream is paused while the client
+ * does not read, and its HTTP/2 window comes from a budget that all responses share (pacing.h). */
+struct forwarded_stream {
     struct client_stream upstream;
-    struct pace pace;
-    uint64_t sent_bytes;
+    struct pace pace;    /* this stream's share of that budget */
+    uint64_t sent_bytes; /* queued for the client so far, whether or not it has read them */
     struct grpc_call *call;
     struct grpc_metadata metadata[CLIENT_METADATA_OWN_MAX];
 };
 
-static void replies_finish(struct replies *replies, uint32_t status, const char *message)
+static void forwarded_stream_finish(struct forwarded_stream *forwarded, uint32_t status,
+                                    const char *message)
 {
-    client_stream_cancel(&replies->upstream);
-    pace_fini(&replies->pace);
-    proxy__finish(replies->call, status, message);
+    client_stream_cancel(&forwarded->upstream);
+    pace_fini(&forwarded->pace);
+    proxy__finish(forwarded->call, status, message);
 }
 
-static void replies_abort(struct pace *pace)
+static void abort_stalled_stream(struct pace *pace)
 {
-    replies_finish(CONTAINER_OF(pace, struct replies, pace), GRPC_UNAVAILABLE, PACING_ABORTED);
+    forwarded_stream_finish(CONTAINER_OF(pace, struct forwarded_stream, pace), GRPC_UNAVAILABLE,
+                            PACING_ABORTED);
 }
 
-static void replies_opened(struct client_stream *upstream)
+static void on_upstream_opened(struct client_stream *upstream)
 {
-    struct replies *replies = upstream->ctx;
-    pace_widen(&replies->pace, PACING_FREE_WINDOW);
-    grpc_stream_set_window(upstream->stream, replies->pace.window);
+    struct forwarded_stream *forwarded = upstream->ctx;
+    pace_widen(&forwarded->pace, PACING_FREE_WINDOW);
+    grpc_stream_set_window(upstream->stream, forwarded->pace.window);
 }
 
-static void replies_message(struct client_stream *upstream, struct slice message)
+/* Passes a response on to the client, and pauses the member's stream if the client's queue is full. */
+static void on_upstream_message(struct client_stream *upstream, struct slice message)
 {
-    struct replies *replies = upstream->ctx;
-    struct grpc_call *call = replies->call;
+    struct forwarded_stream *forwarded = upstream->ctx;
+    struct grpc_call *call = forwarded->call;
     uint64_t queued = grpc_call_queued(call);
     bool is_endless = grpc_call_method(call)->is_endless;
-    /* A window never shrinks, so an endless stream would keep its share of the budget. */
-    if (!is_endless && replies->sent_bytes > queued &&
-        pace_follow(&replies->pace, replies->sent_bytes - queued, UINT64_MAX)) {
-        grpc_stream_set_window(upstream->stream, replies->pace.window);
+    /* Widen the member's window in proportion to what the client has read. Not for an endless stream (Observe): a
+     * window never shrinks, so the stream would keep its share of the budget forever. */
+    if (!is_endless && forwarded->sent_bytes > queued &&
+        pace_widen_for_reader(&forwarded->pace, forwarded->sent_bytes - queued, UINT64_MAX)) {
+        grpc_stream_set_window(upstream->stream, forwarded->pace.window);
     }
-    replies->sent_bytes += message.len;
+    forwarded->sent_bytes += message.len;
     proxy__sent(call);
     grpc_call_send_copy(call, message);
     if (!grpc_call_writable(call)) {
-        /* A member counts only the first response of an endless stream, and that has arrived. */
-        pace_wait(&replies->pace, is_endless ? 0 : GRPC_SEND_HIGH + message.len);
+        /* Record how much of the member's send queue the paused stream occupies. For an endless stream a member
+         * counts only the first response, which has already arrived. */
+        pace_wait(&forwarded->pace, is_endless ? 0 : GRPC_SEND_HIGH + message.len);
         client_stream_pause(upstream, true);
     }
 }
 
-static void replies_end(struct client_stream *upstream, const struct client_result *result)
+static void on_upstream_end(struct client_stream *upstream, const struct client_result *result)
 {
-    replies_finish(upstream->ctx, result->status, result->message);
+    forwarded_stream_finish(upstream->ctx, result->status, result->message);
 }
 
-static const struct client_stream_handler replies_events = {
-    .opened = replies_opened,
-    .message = replies_message,
-    .end = replies_end,
+static const struct client_stream_handler upstream_handler = {
+    .opened = on_upstream_opened,
+    .message = on_upstream_message,
+    .end = on_upstream_end,
 };
 
-static void stream_message(struct grpc_call *call, struct slice message)
+static void on_client_request(struct grpc_call *call, struct slice message)
 {
     struct slice request;
-    if (!prepare(call, message, &request)) {
+    if (!begin_call(call, message, &request)) {
         return;
     }
-    struct replies *replies = ARENA_NEW(grpc_call_arena(call), struct replies);
-    replies->call = call;
-    pace_init(&replies->pace, proxy__of(call)->pacing, replies_abort);
-    replies->upstream = (struct client_stream){
+    struct forwarded_stream *forwarded = ARENA_NEW(grpc_call_arena(call), struct forwarded_stream);
+    forwarded->call = call;
+    pace_init(&forwarded->pace, proxy__of(call)->pacing, abort_stalled_stream);
+    forwarded->upstream = (struct client_stream){
         .path = binding_of(call)->method->spec.grpc_path,
-        .handler = &replies_events,
+        .handler = &upstream_handler,
         .deadline = grpc_call_deadline(call),
-        .metadata = replies->metadata,
-        .metadata_count = proxy__metadata(call, replies->metadata),
-        .ctx = replies,
+        .metadata = forwarded->metadata,
+        .metadata_count = proxy__metadata(call, forwarded->metadata),
+        .ctx = forwarded,
     };
-    grpc_call_set_data(call, replies);
-    client_stream_open(proxy__of(call)->client, &replies->upstream);
-    client_stream_send(&replies->upstream, request);
-    client_stream_close_send(&replies->upstream);
+    grpc_call_set_data(call, forwarded);
+    client_stream_open(proxy__of(call)->client, &forwarded->upstream);
+    client_stream_send(&forwarded->upstream, request);
+    client_stream_close_send(&forwarded->upstream);
 }
 
-static void stream_cancel(struct grpc_call *call, enum grpc_status why)
+static void on_client_cancel(struct grpc_call *call, enum grpc_status why)
 {
-    replies_finish(grpc_call_data(call), why, NULL);
+    forwarded_stream_finish(grpc_call_data(call), why, NULL);
 }
 
-static void stream_writable(struct grpc_call *call)
+static void on_client_writable(struct grpc_call *call)
 {
-    struct replies *replies = grpc_call_data(call);
-    pace_resume(&replies->pace);
-    client_stream_pause(&replies->upstream, false);
+    struct forwarded_stream *forwarded = grpc_call_data(call);
+    pace_resume(&forwarded->pace);
+    client_stream_pause(&forwarded->upstream, false);
 }
 
 static const struct grpc_handler stream_handler = {
-    .message = stream_message,
-    .cancel = stream_cancel,
-    .writable = stream_writable,
+    .message = on_client_request,
+    .cancel = on_client_cancel,
+    .writable = on_client_writable,
 };
 
 /* ---- registration ------------------------------------------------------------------------------ */
 
+/* Registers a method with its handler from `method_overrides`, or else with a forwarding handler. A method whose
+ * keys the proxy cannot rewrite is not served. */
 static void add_method(struct grpc_proxy *proxy, struct http_server *server,
                        const struct method *method)
 {
@@ -394,12 +406,12 @@ static void add_method(struct grpc_proxy *proxy, struct http_server *server,
         [GRPC_BIDI] = "bidi_stream",
     };
     const struct method_spec *spec = &method->spec;
-    const struct grpc_handler *handler = treatments[method->id].handler;
-    enum rewrite_kind keys = treatments[method->id].keys;
+    const struct grpc_handler *handler = method_overrides[method->id].handler;
+    enum rewrite_kind rewrite = method_overrides[method->id].rewrite;
     if (method->id == METHOD_MEMBER_LIST && proxy->registry == nullptr) {
         handler = nullptr; /* A proxy that advertises no URL lists the cluster's members. */
     }
-    if (handler == NULL && method->has_keys && keys == REWRITE_NONE) {
+    if (handler == NULL && method->has_keys && rewrite == REWRITE_NONE) {
         return; /* Forwarding the call would let a client leave its namespace. */
     }
     if (handler == NULL) {
@@ -410,7 +422,7 @@ static void add_method(struct grpc_proxy *proxy, struct http_server *server,
     struct binding *binding = ARENA_NEW(&proxy->arena, struct binding);
     *binding = (struct binding){
         .method = method,
-        .keys = keys,
+        .rewrite = rewrite,
         .counters =
             rpc_metrics_method(proxy->rpc_metrics, spec->service, spec->name, kinds[spec->kind]),
         .registered = {.name = spec->name,

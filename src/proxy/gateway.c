@@ -36,7 +36,7 @@ struct gateway {
     struct arena arena;
     struct proxy *proxy;
     const struct pflag_set *flags;
-    struct relay_server *servers;
+    struct relay_server *servers; /* the endpoints to relay to */
     size_t count;
 };
 
@@ -67,7 +67,8 @@ static bool split_host_port(struct gateway *gateway, const char *given, struct r
     return true;
 }
 
-static int refuse(const char *message, const char *what)
+/* Prints `message` followed by `what`, without the credentials of URLs. Returns the exit code, 1. */
+static int print_failure(const char *message, const char *what)
 {
     struct buf redacted = {0};
     redact_urls(slice_str(what), &redacted);
@@ -78,14 +79,15 @@ static int refuse(const char *message, const char *what)
 
 /* ---- servers --------------------------------------------------------------------------------- */
 
-/* Looks up one SRV service, and adds its servers if `is_taken`. If the lookup fails, it appends the error to
+/* Looks up one SRV service, and adds its servers if `adds_servers`. If the lookup fails, it appends the error to
  * `errors` and returns false. */
-static bool discover(struct gateway *gateway, const char *scheme, const char *base, bool is_taken,
-                     struct buf *errors)
+static bool discover_servers(struct gateway *gateway, const char *scheme, const char *service_name,
+                             bool adds_servers, struct buf *errors)
 {
     struct arena *arena = &gateway->arena;
     const char *suffix = pflag_str(gateway->flags, "discovery-srv-name");
-    const char *service = arena_printf(arena, "%s%s%s", base, suffix[0] == 0 ? "" : "-", suffix);
+    const char *service =
+        arena_printf(arena, "%s%s%s", service_name, suffix[0] == 0 ? "" : "-", suffix);
     const char *ca_file = pflag_str(gateway->flags, "trusted-ca-file");
     struct srv_records records;
     struct errbuf error = {{0}};
@@ -94,7 +96,7 @@ static bool discover(struct gateway *gateway, const char *scheme, const char *ba
         buf_printf(errors, "%s%s", errors->len == 0 ? "" : " and ", error.text);
         return false;
     }
-    if (!is_taken) {
+    if (!adds_servers) {
         return true;
     }
     struct relay_server *all =
@@ -122,18 +124,19 @@ static bool discover(struct gateway *gateway, const char *scheme, const char *ba
     return true;
 }
 
-/* Uses the servers in DNS, or --endpoints if none of them is usable. If both DNS lookups fail, the gateway
- * exits, as upstream does: --endpoints may be only the default, and a supervisor restarts the gateway. */
+/* Fills gateway->servers from DNS, or from --endpoints if no discovered server is usable. Returns 0, or an exit
+ * code. If both DNS lookups fail, the gateway exits, as upstream does: --endpoints may be only the default, and a
+ * supervisor restarts the gateway. */
 static int find_servers(struct gateway *gateway)
 {
     const char *domain = pflag_str(gateway->flags, "discovery-srv");
     const struct pflag *endpoints = pflag_find(gateway->flags, SLICE("endpoints"));
     if (domain[0] != 0) {
         struct buf errors = {0};
-        bool takes_http = pflag_bool(gateway->flags, "insecure-discovery");
-        bool has_https = discover(gateway, "https", "etcd-client-ssl", true, &errors);
-        bool has_http = discover(gateway, "http", "etcd-client", takes_http, &errors);
-        if (has_http && !takes_http) {
+        bool accepts_http = pflag_bool(gateway->flags, "insecure-discovery");
+        bool has_https = discover_servers(gateway, "https", "etcd-client-ssl", true, &errors);
+        bool has_http = discover_servers(gateway, "http", "etcd-client", accepts_http, &errors);
+        if (has_http && !accepts_http) {
             LOG_WARN(&gateway->proxy->log,
                      "ignored non-TLS endpoints in the DNS SRV records; use --insecure-discovery "
                      "to accept them",
@@ -160,11 +163,11 @@ static int find_servers(struct gateway *gateway)
     for (size_t i = 0; i < endpoints->list.count; i++) {
         struct relay_server *server = &gateway->servers[gateway->count++];
         if (!split_host_port(gateway, endpoints->list.items[i], server)) {
-            return refuse("error parsing endpoint ",
-                          arena_printf(&gateway->arena, "\"%s\"", endpoints->list.items[i]));
+            return print_failure("error parsing endpoint ",
+                                 arena_printf(&gateway->arena, "\"%s\"", endpoints->list.items[i]));
         }
     }
-    return gateway->count == 0 ? refuse("no endpoints found", "") : 0;
+    return gateway->count == 0 ? print_failure("no endpoints found", "") : 0;
 }
 
 static bool resolve(struct gateway *gateway, const char *host, struct resolved *out)
@@ -188,20 +191,20 @@ static const char *common_address(const struct resolved *a, const struct resolve
 }
 
 /* Rejects a server that is the gateway's own address: it would connect to itself until it runs out of sockets. */
-static int check_servers(struct gateway *gateway, const struct relay_server *own)
+static int check_no_self_connection(struct gateway *gateway, const struct relay_server *listen)
 {
-    struct resolved own_addresses;
-    if (!resolve(gateway, own->host, &own_addresses)) {
-        return refuse("failed to resolve listen host: ", own->host);
+    struct resolved listen_addresses;
+    if (!resolve(gateway, listen->host, &listen_addresses)) {
+        return print_failure("failed to resolve listen host: ", listen->host);
     }
     for (size_t i = 0; i < gateway->count; i++) {
         const struct relay_server *server = &gateway->servers[i];
         struct resolved addresses;
         if (!resolve(gateway, server->host, &addresses)) {
-            return refuse("failed to resolve endpoint host: ", server->host);
+            return print_failure("failed to resolve endpoint host: ", server->host);
         }
-        const char *address = common_address(&addresses, &own_addresses);
-        if (address != NULL && server->port == own->port) {
+        const char *address = common_address(&addresses, &listen_addresses);
+        if (address != NULL && server->port == listen->port) {
             printf("SRV or endpoint (%s:%u->%s:%u) should not resolve to the gateway listen addr "
                    "(%s)\n",
                    server->host, server->port, address, server->port,
@@ -214,27 +217,29 @@ static int check_servers(struct gateway *gateway, const struct relay_server *own
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static FALLIBLE confine(struct gateway *gateway, struct errbuf *why)
+/* Restricts the process to the CA file and the listen port, as --sandbox specifies. */
+static FALLIBLE enter_sandbox(struct gateway *gateway, struct errbuf *why)
 {
     struct sandbox *sandbox = NULL;
-    struct relay_server own = {.port = 0};
+    struct relay_server listen = {.port = 0};
     TRY(proxy__new_sandbox(gateway->flags, &sandbox, why));
     sandbox_allow(sandbox, SANDBOX_KEY, pflag_str(gateway->flags, "trusted-ca-file"));
-    if (split_host_port(gateway, pflag_str(gateway->flags, "listen-addr"), &own)) {
-        sandbox_allow_port(sandbox, own.port);
+    if (split_host_port(gateway, pflag_str(gateway->flags, "listen-addr"), &listen)) {
+        sandbox_allow_port(sandbox, listen.port);
     }
     return proxy__enter_sandbox(gateway->proxy, &sandbox, why);
 }
 
+/* Finds the servers, listens, and relays connections forever. It returns only after a failure, with the exit code. */
 static int run(struct gateway *gateway)
 {
     const char *listen_addr = pflag_str(gateway->flags, "listen-addr");
-    struct relay_server own = {.port = 0};
+    struct relay_server listen = {.port = 0};
     struct errbuf why = {{0}};
     struct listener *listener = NULL;
     LOG_INFO(&gateway->proxy->log,
              "Running: ", log_strs("args", gateway->proxy->argv, gateway->proxy->argc));
-    if (confine(gateway, &why) != ERR_OK) {
+    if (enter_sandbox(gateway, &why) != ERR_OK) {
         fprintf(stderr, "%s\n", why.text);
         return 1;
     }
@@ -243,15 +248,15 @@ static int run(struct gateway *gateway)
     if (code != 0) {
         return code;
     }
-    if (!split_host_port(gateway, listen_addr, &own)) {
-        return refuse("failed to validate listen address: ", listen_addr);
+    if (!split_host_port(gateway, listen_addr, &listen)) {
+        return print_failure("failed to validate listen address: ", listen_addr);
     }
-    code = check_servers(gateway, &own);
+    code = check_no_self_connection(gateway, &listen);
     if (code != 0) {
         return code;
     }
     struct env *env = posix_env_new();
-    if (net_listen(env->net, own.host, arena_printf(&gateway->arena, "%u", own.port),
+    if (net_listen(env->net, listen.host, arena_printf(&gateway->arena, "%u", listen.port),
                    &(struct listen_options){.backlog = 0}, NULL, NULL, &listener, &why) != ERR_OK) {
         posix_env_free(&env);
         fprintf(stderr, "%s\n", why.text);

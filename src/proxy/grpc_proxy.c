@@ -96,8 +96,9 @@ const struct pflag_spec proxy__grpc_flags[GRPC_PROXY_FLAGS] = {
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-static FALLIBLE check_version(const struct pflag_set *flags, const char *name, int *out,
-                              struct errbuf *why)
+/* Stores the minor version of a TLS version flag in *out: 2 or 3, or 0 if the flag is empty. */
+static FALLIBLE parse_tls_version(const struct pflag_set *flags, const char *name, int *out,
+                                  struct errbuf *why)
 {
     const char *text = pflag_str(flags, name);
     if (text[0] != 0 && strcmp(text, "TLS1.2") != 0 && strcmp(text, "TLS1.3") != 0) {
@@ -117,8 +118,8 @@ static FALLIBLE check_tls(const struct pflag_set *flags, struct errbuf *why)
         return errf(why, ERR_INVALID,
                     "selfSignedCertValidity is invalid,it should be greater than 0");
     }
-    TRY(check_version(flags, "tls-min-version", &min_version, why));
-    TRY(check_version(flags, "tls-max-version", &max_version, why));
+    TRY(parse_tls_version(flags, "tls-min-version", &min_version, why));
+    TRY(parse_tls_version(flags, "tls-max-version", &max_version, why));
     if (max_version != 0 && min_version > max_version) {
         return errf(why, ERR_INVALID, "min version (%s) is greater than max version (%s)",
                     pflag_str(flags, "tls-min-version"), pflag_str(flags, "tls-max-version"));
@@ -155,6 +156,7 @@ static FALLIBLE check_flags(const struct pflag_set *flags, struct errbuf *why)
 
 /* ---- to the cluster -------------------------------------------------------------------------- */
 
+/* Takes the cluster's endpoints from DNS SRV records, or from --endpoints if that yields none. */
 static FALLIBLE find_endpoints(struct grpc_proxy *proxy, struct errbuf *why)
 {
     const struct pflag *given = pflag_find(proxy->flags, SLICE("endpoints"));
@@ -183,7 +185,7 @@ static FALLIBLE find_endpoints(struct grpc_proxy *proxy, struct errbuf *why)
         proxy->endpoints = given->list.items;
         proxy->endpoint_count = given->list.count;
     }
-    proxy->has_several =
+    proxy->can_fail_over =
         proxy->endpoint_count > 1 || pflag_i64(proxy->flags, "endpoints-auto-sync-interval") > 0;
     return ERR_OK;
 }
@@ -192,7 +194,7 @@ static FALLIBLE find_endpoints(struct grpc_proxy *proxy, struct errbuf *why)
  * quiet member from one whose host is down. */
 static uint64_t keepalive_ns(const struct grpc_proxy *proxy)
 {
-    return pflag_changed(proxy->flags, "dial-keepalive-time") || !proxy->has_several
+    return pflag_changed(proxy->flags, "dial-keepalive-time") || !proxy->can_fail_over
                ? (uint64_t)pflag_i64(proxy->flags, "dial-keepalive-time")
                : KEEPALIVE_NS;
 }
@@ -214,8 +216,8 @@ static FALLIBLE connect_cluster(struct grpc_proxy *proxy, struct errbuf *why)
              .key_file = pflag_str(flags, "key"),
              .ca_file = pflag_str(flags, "cacert"),
              .trusts_any = pflag_bool(flags, "insecure-skip-tls-verify"),
-             /* Rejects a certificate with a common name, which --client-cert-auth would make the user of all
-                 * clients. */
+             /* Reject a client certificate with a common name: with --client-cert-auth, the cluster would treat all
+              * of the proxy's clients as that user. */
              .is_nameless = true,
              .log = proxy->log},
         .log = proxy->log,
@@ -244,7 +246,7 @@ static bool has_tls_files(const struct pflag_set *flags)
            pflag_str(flags, "trusted-ca-file")[0] != 0;
 }
 
-static bool makes_certificate(const struct pflag_set *flags)
+static bool uses_auto_tls(const struct pflag_set *flags)
 {
     return !has_tls_files(flags) && pflag_bool(flags, "auto-tls");
 }
@@ -267,7 +269,7 @@ static FALLIBLE open_tls(struct grpc_proxy *proxy, struct tls **out, struct errb
         .rejected = "rejected connection",
         .log = proxy->log,
     };
-    if (makes_certificate(flags)) {
+    if (uses_auto_tls(flags)) {
         const char *dir =
             arena_printf(&proxy->arena, "%s/" CERTIFICATE_DIR, pflag_str(flags, "data-dir"));
         TRY(tls_self_signed(proxy->env->disk, dir, &(struct tls_names){&address, 1},
@@ -355,14 +357,16 @@ static FALLIBLE serve(struct grpc_proxy *proxy, struct errbuf *why)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-/* The address is host:port, or a URL that ends with it. */
+/* Lets the sandboxed process listen on the port of `address`, which is host:port or a URL that ends with it. */
 static void allow_port_of(struct sandbox *sandbox, const char *address)
 {
     const char *colon = strrchr(address, ':');
     sandbox_allow_port(sandbox, colon == NULL ? 0 : (uint16_t)strtoul(colon + 1, NULL, 10));
 }
 
-static FALLIBLE confine(struct proxy *program, const struct pflag_set *flags, struct errbuf *why)
+/* Restricts the process to the files, sockets and ports that the flags name, as --sandbox specifies. */
+static FALLIBLE enter_sandbox(struct proxy *program, const struct pflag_set *flags,
+                              struct errbuf *why)
 {
     static const char *const files[] = {
         "cacert", "cert", "key", "cert-file", "key-file", "trusted-ca-file", "client-crl-file"};
@@ -372,7 +376,7 @@ static FALLIBLE confine(struct proxy *program, const struct pflag_set *flags, st
     for (size_t i = 0; i < ARRAY_LEN(files); i++) {
         sandbox_allow(sandbox, SANDBOX_KEY, pflag_str(flags, files[i]));
     }
-    if (makes_certificate(flags)) {
+    if (uses_auto_tls(flags)) {
         char *dir = mem_printf("%s/" CERTIFICATE_DIR, pflag_str(flags, "data-dir"));
         sandbox_allow(sandbox, SANDBOX_DIRECTORY, dir);
         sandbox_allow(sandbox, SANDBOX_CONTENTS, dir);
@@ -388,6 +392,7 @@ static FALLIBLE confine(struct proxy *program, const struct pflag_set *flags, st
     return proxy__enter_sandbox(program, &sandbox, why);
 }
 
+/* Creates the proxy's components (grpc_proxy.h), and starts to listen. */
 static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
 {
     char host_name[256];
@@ -430,7 +435,8 @@ int proxy__grpc_run(const struct command_call *call)
 {
     struct proxy *program = call->program->ctx;
     struct errbuf why = {{0}};
-    if (check_flags(call->flags, &why) != ERR_OK || confine(program, call->flags, &why) != ERR_OK) {
+    if (check_flags(call->flags, &why) != ERR_OK ||
+        enter_sandbox(program, call->flags, &why) != ERR_OK) {
         fprintf(stderr, "%s\n", why.text);
         return 1;
     }

@@ -39,7 +39,7 @@ struct grpc_proxy {
     size_t endpoint_count;
     mono_ns lacks_quorum_until; /* New watches do not wait for a quorum before this time. */
     /* There are several endpoints, or auto-sync may add some, so failover is possible. */
-    bool has_several;
+    bool can_fail_over;
     struct rewriting rewriting;
     bool logs_calls;
     struct metrics *metrics;

@@ -1,3 +1,6 @@
+/* A streaming protobuf parser. It collects each field's head (the tag, and the length or varint value) byte by byte,
+ * and then does one of three things: descends into a nested message, replaces the prefix of a KeyValue's key with
+ * the filler described in key_stripper.h, or copies the field unchanged. */
 #include "proxy/key_stripper.h"
 
 #include "rpc.pb-c.h"
@@ -6,16 +9,17 @@
 #define KEY_TAG (KEY_FIELD << 3 | PBWIRE_BYTES)
 #define DEPTH_MAX 10000 /* as in Go's protobuf */
 
+/* A message that is being parsed. The levels form a stack, from the response to the innermost message. */
 struct stripper_level {
     const ProtobufCMessageDescriptor *type;
-    uint64_t end;
+    uint64_t end; /* the offset in the response at which the message ends */
     unsigned depth;
     struct stripper_level *outer;
     struct stripper_level *inner; /* Kept for the next nested message. */
 };
 
 /* Appends a varint of exactly `width` bytes. */
-static void append_padded(struct outq *out, uint64_t value, size_t width)
+static void append_padded_varint(struct outq *out, uint64_t value, size_t width)
 {
     uint8_t *at = outq_room(out, width);
     for (size_t i = 0; i < width; i++, value >>= 7) {
@@ -23,24 +27,27 @@ static void append_padded(struct outq *out, uint64_t value, size_t width)
     }
 }
 
-/* Appends as many bytes as the key's head and its prefix had. */
+/* Appends the filler and the head of the stripped key. Together they are as long as the original head and the
+ * prefix. */
 static void append_key_head(const struct key_stripper *stripper, uint64_t key_len, struct outq *out)
 {
     static const uint8_t zeros[64];
     size_t prefix_len = stripper->prefix_len;
     if (prefix_len > 1) {
+        /* The filler is a key field of zeros: 1 byte of tag, `width` bytes of length, and the rest of prefix_len. */
         size_t width = pbwire_varint_size(prefix_len);
         size_t left = prefix_len - 1 - width;
-        append_padded(out, KEY_TAG, 1);
-        append_padded(out, left, width);
+        append_padded_varint(out, KEY_TAG, 1);
+        append_padded_varint(out, left, width);
         while (left > 0) {
             size_t part = MIN(left, sizeof(zeros));
             outq_append(out, zeros, part);
             left -= part;
         }
     }
-    append_padded(out, KEY_TAG, 1);
-    append_padded(out, key_len - prefix_len, stripper->head_len - (prefix_len > 1));
+    append_padded_varint(out, KEY_TAG, 1);
+    /* The length takes the rest of the original head, and one byte more for a one-byte prefix, which has no filler. */
+    append_padded_varint(out, key_len - prefix_len, stripper->head_len - (prefix_len > 1));
 }
 
 static FALLIBLE enter_message(struct key_stripper *stripper, const ProtobufCMessageDescriptor *type,
@@ -60,7 +67,7 @@ static FALLIBLE enter_message(struct key_stripper *stripper, const ProtobufCMess
     return ERR_OK;
 }
 
-/* `len_out` is the number of bytes after the head. ERR_EOF: the head is incomplete. */
+/* Parses the head collected so far. `len_out` is the number of bytes after it. ERR_EOF: the head is incomplete. */
 static FALLIBLE parse_head(const struct key_stripper *stripper, uint64_t *tag_out,
                            uint64_t *len_out)
 {
@@ -69,7 +76,7 @@ static FALLIBLE parse_head(const struct key_stripper *stripper, uint64_t *tag_ou
     uint64_t value = 0;
     const uint8_t *at = pbwire_get_varint(stripper->head, end, tag_out, &err);
     TRY(err);
-    uint64_t type = *tag_out & 7;
+    uint64_t type = *tag_out & 7; /* the wire type */
     if (type == PBWIRE_FIXED32 || type == PBWIRE_FIXED64) {
         *len_out = type == PBWIRE_FIXED32 ? 4 : 8;
         return ERR_OK;
@@ -82,22 +89,24 @@ static FALLIBLE parse_head(const struct key_stripper *stripper, uint64_t *tag_ou
     return err;
 }
 
+/* Outputs a complete head, and decides whether the field's `len` bytes are parsed, copied, or copied without the
+ * prefix. */
 static FALLIBLE begin_field(struct key_stripper *stripper, uint64_t tag, uint64_t len,
                             struct outq *out)
 {
     const ProtobufCMessageDescriptor *type = stripper->level->type;
-    bool is_row = type == &mvccpb__key_value__descriptor;
+    bool is_key_value = type == &mvccpb__key_value__descriptor;
     if (len > stripper->level->end - stripper->offset) {
         return ERR_CORRUPT;
     }
-    if (is_row && tag == KEY_TAG && len >= stripper->prefix_len) {
+    if (is_key_value && tag == KEY_TAG && len >= stripper->prefix_len) {
         append_key_head(stripper, len, out);
         stripper->skip_until = stripper->offset + stripper->prefix_len;
     } else {
         outq_append(out, stripper->head, stripper->head_len);
     }
     stripper->head_len = 0;
-    if (!is_row && (tag & 7) == PBWIRE_BYTES) {
+    if (!is_key_value && (tag & 7) == PBWIRE_BYTES) {
         const ProtobufCFieldDescriptor *field =
             protobuf_c_message_descriptor_get_field(type, (uint32_t)tag >> 3);
         if (field != NULL && field->type == PROTOBUF_C_TYPE_MESSAGE) {
@@ -108,6 +117,7 @@ static FALLIBLE begin_field(struct key_stripper *stripper, uint64_t tag, uint64_
     return ERR_OK;
 }
 
+/* Leaves the messages that have ended, adds a byte to the head, and begins the field once its head is complete. */
 static FALLIBLE take_head_byte(struct key_stripper *stripper, uint8_t byte, struct outq *out)
 {
     uint64_t tag = 0;
@@ -140,11 +150,11 @@ FALLIBLE key_stripper_feed(struct key_stripper *stripper, struct slice piece, st
     while (piece.len > 0) {
         size_t part = 1;
         if (stripper->offset < stripper->copy_until) {
-            bool skips = stripper->offset < stripper->skip_until;
+            bool is_in_prefix = stripper->offset < stripper->skip_until;
             uint64_t left =
-                (skips ? stripper->skip_until : stripper->copy_until) - stripper->offset;
+                (is_in_prefix ? stripper->skip_until : stripper->copy_until) - stripper->offset;
             part = left < piece.len ? (size_t)left : piece.len;
-            if (!skips) {
+            if (!is_in_prefix) {
                 outq_append(out, piece.data, part);
             }
             stripper->offset += part;

@@ -1,41 +1,51 @@
+/* Forwards a large KV response. The member's bytes arrive through a grpc_sink, wait in `queue`, and leave through a
+ * grpc_source, from which the client's connection pulls them as it drains.
+ *
+ * response_on_begin() learns the length and chooses the mode:
+ *   whole      The length fits the budget. The source starts in large_response_finish(), after the last byte.
+ *              Until then, the call may be retried at another member.
+ *   in pieces  The source starts immediately, and the member's HTTP/2 window is reopened only for what the client
+ *              has read. There is no retry: after a failure, the source resets the client's stream. */
 #include "proxy/large_response.h"
 
 #include "proxy/key_stripper.h"
 #include "proxy/pacing.h"
 
-/* A member counts this much for a response that it produces in pieces. */
-#define PINNED_BYTES 8192
+/* What a member charges to its connection's send queue for an unfinished response that it produces in pieces. */
+#define MEMBER_QUEUE_BYTES 8192
 
 struct large_response {
     struct grpc_sink sink;
-    struct pace pace;
+    struct pace pace; /* this response's share of the budgets (pacing.h) */
     struct grpc_call *call;
     struct client_call *upstream; /* NULL once it is done. */
     enum rewrite_kind kind;
     struct key_stripper *stripper; /* NULL unless pieces with a namespace are forwarded. */
-    struct outq queue;
+    struct outq queue;             /* received, and not yet read by the client */
+    /* gets the response's size, to choose the window of the connection's next call */
     uint32_t *size_hint;
-    uint32_t len; /* 0: no large response has begun. */
-    uint64_t received_bytes;
+    uint32_t len;            /* 0: no large response has begun. */
+    uint64_t received_bytes; /* from the member, in this attempt */
     uint64_t read_bytes;     /* by the client */
     uint64_t consumed_bytes; /* The member's window has been reopened for these. */
     bool is_in_pieces;
     bool has_source; /* The client's call reads from `queue`. */
-    bool has_failed;
+    bool has_failed; /* The source reports an error once the queue is empty. */
 };
 
-static void release(struct large_response *response)
+static void release_memory(struct large_response *response)
 {
     outq_fini(&response->queue);
     outq_init(&response->queue, &proxy__of(response->call)->blocks);
     pace_fini(&response->pace);
 }
 
+/* Discards the response, aborts the call to the member, and wakes the source so that it resets the client's stream. */
 static void fail_response(struct pace *pace)
 {
     struct large_response *response = CONTAINER_OF(pace, struct large_response, pace);
     response->has_failed = true;
-    release(response);
+    release_memory(response);
     if (response->upstream != NULL) {
         client_call_abort(response->upstream);
     }
@@ -44,12 +54,13 @@ static void fail_response(struct pace *pace)
     }
 }
 
-static void note_progress(struct large_response *response)
+/* Restarts the stall clock of pacing.h while bytes wait for the client, and stops it when none do. */
+static void update_stall_tracking(struct large_response *response)
 {
     if (response->queue.len == 0) {
         pace_resume(&response->pace);
     } else {
-        pace_wait(&response->pace, response->upstream != NULL ? PINNED_BYTES : 0);
+        pace_wait(&response->pace, response->upstream != NULL ? MEMBER_QUEUE_BYTES : 0);
     }
 }
 
@@ -68,6 +79,7 @@ static struct slice take_bytes(struct outq *queue, uint8_t *out, size_t len)
 
 /* ---- to the client --------------------------------------------------------------------------- */
 
+/* Lets the member send as much more as the client has read, and widens the window for a client that keeps up. */
 static void reopen_window(struct large_response *response)
 {
     struct grpc_stream *stream = response->upstream->stream;
@@ -75,11 +87,12 @@ static void reopen_window(struct large_response *response)
     uint64_t done = MIN(response->read_bytes, response->received_bytes);
     grpc_stream_consume(stream, (size_t)(done - response->consumed_bytes));
     response->consumed_bytes = done;
-    if (pace_follow(&response->pace, done, (uint64_t)response->len + GRPC_PREFIX_LEN)) {
+    if (pace_widen_for_reader(&response->pace, done, (uint64_t)response->len + GRPC_PREFIX_LEN)) {
         grpc_stream_set_window(stream, response->pace.window);
     }
 }
 
+/* The source's callback: takes up to `want` bytes from the queue. */
 static FALLIBLE response_next(void *ctx, size_t want, struct grpc_chunk *out)
 {
     struct large_response *response = ctx;
@@ -90,14 +103,14 @@ static FALLIBLE response_next(void *ctx, size_t want, struct grpc_chunk *out)
     uint8_t *bytes = mem_alloc(len);
     *out = (struct grpc_chunk){take_bytes(&response->queue, bytes, len), mem_free, bytes};
     response->read_bytes += len;
-    note_progress(response);
+    update_stall_tracking(response);
     if (response->upstream != NULL) {
         reopen_window(response);
     }
     return ERR_OK;
 }
 
-static bool response_sleeps(void *ctx)
+static bool response_awaits_data(void *ctx)
 {
     const struct large_response *response = ctx;
     return response->queue.len == 0 && !response->has_failed;
@@ -108,7 +121,7 @@ static void response_close(void *ctx)
     struct large_response *response = ctx;
     response->has_source = false;
     *response->size_hint = (uint32_t)response->read_bytes;
-    release(response);
+    release_memory(response);
 }
 
 static void start_source(struct large_response *response, uint64_t len)
@@ -118,16 +131,17 @@ static void start_source(struct large_response *response, uint64_t len)
         .held_bytes = response->is_in_pieces ? PACING_FIRST_WINDOW : len,
         .is_repeatable = response->kind == REWRITE_RANGE,
         .next = response_next,
-        .sleeps = response_sleeps,
+        .sleeps = response_awaits_data,
         .close = response_close,
         .ctx = response,
     };
     response->has_source = true;
-    note_progress(response);
+    update_stall_tracking(response);
     proxy__sent(response->call);
     grpc_call_send_source(response->call, &source);
 }
 
+/* Strips the namespace from the keys of a response that is completely in the queue. */
 static FALLIBLE rewrite_whole(struct large_response *response, struct errbuf *why)
 {
     struct slice prefix = proxy__of(response->call)->rewriting.prefix;
@@ -148,7 +162,7 @@ static FALLIBLE rewrite_whole(struct large_response *response, struct errbuf *wh
 
 /* ---- from the member ------------------------------------------------------------------------- */
 
-/* Each attempt of a call may begin a response, until one is forwarded in pieces. */
+/* Chooses between buffering and forwarding in pieces. It runs again for each retry of a buffered response. */
 static void response_on_begin(struct grpc_sink *sink, uint32_t len)
 {
     struct large_response *response = CONTAINER_OF(sink, struct large_response, sink);
@@ -165,6 +179,7 @@ static void response_on_begin(struct grpc_sink *sink, uint32_t len)
     }
     response->is_in_pieces = true;
     response->upstream->is_final_attempt = true;
+    /* The client may keep the call open indefinitely. */
     grpc_stream_set_lasting(response->upstream->stream);
     if (response->kind != REWRITE_RANGE) { /* A member holds other responses whole. */
         grpc_stream_set_backlog(response->upstream->stream, len);
@@ -188,7 +203,7 @@ static void response_on_piece(struct grpc_sink *sink, struct slice bytes)
         return;
     }
     if (response->has_source && was_empty) {
-        note_progress(response);
+        update_stall_tracking(response);
         grpc_call_source_ready(response->call);
     }
 }
@@ -203,8 +218,8 @@ struct large_response *large_response_expect(struct grpc_call *call, struct clie
     response->kind = kind;
     outq_init(&response->queue, &proxy->blocks);
     pace_init(&response->pace, proxy->pacing, fail_response);
-    /* A client that has just read a large response, such as a page of a list, probably requests another. A
-     * window that is wide from the start saves it a round trip. */
+    /* Start with a window 25% larger than the last response of this kind on this connection. A client that has just
+     * read a large response, such as a page of a list, probably requests another, and then saves a round trip. */
     response->size_hint =
         pacing_size_hint(proxy->pacing, grpc_call_origin(call)->connection << 3 | kind);
     pace_widen(&response->pace, (uint64_t)*response->size_hint / 4 * 5);
@@ -221,18 +236,20 @@ bool large_response_finish(struct large_response *response, const struct client_
     bool is_complete = response->len > 0 && response->received_bytes == response->len;
     response->upstream = NULL;
     if (response->is_in_pieces) {
+        /* Fail if the member has stopped early, or the client has gone. */
         if (!is_complete || !response->has_source) {
             fail_response(&response->pace);
         }
-        note_progress(response);
+        update_stall_tracking(response);
     } else if (result->status != GRPC_OK || reply.len > 0 || !is_complete) {
+        /* The call failed, or its response was small and is in `reply`. */
         *response->size_hint = 0;
-        release(response);
+        release_memory(response);
         return false;
     } else if (rewrite_whole(response, &why) == ERR_OK) {
         start_source(response, response->queue.len);
     } else {
-        release(response);
+        release_memory(response);
         proxy__finish(response->call, GRPC_INTERNAL, why.text);
         return true;
     }

@@ -23,8 +23,9 @@
 
 struct watched_endpoint {
     struct list link;
+    /* One endpoint of the cluster, with its two streams. */
     struct leader_watch *watch;
-    char *text;
+    char *address;
     struct client_stream sentinel;
     struct client_stream probe; /* an empty stream, which a member finishes immediately */
 };
@@ -32,9 +33,9 @@ struct watched_endpoint {
 struct leader_watch {
     struct loop *loop;
     struct client *client;
-    struct list dependents;
+    struct list dependents; /* the clients' streams that require a leader */
     struct list endpoints;
-    struct timer renew;
+    struct timer renew; /* runs renew_sentinels() while there are dependents */
     size_t probe_count; /* in flight */
 };
 
@@ -55,6 +56,8 @@ static void cancel_probes(struct leader_watch *watch)
     watch->probe_count = 0;
 }
 
+/* One member that responds and still has its sentinel proves that there is a leader. If the last probe ends without
+ * such proof, the dependents end. */
 static void probe_on_end(struct client_stream *probe, const struct client_result *result)
 {
     struct watched_endpoint *endpoint = probe->ctx;
@@ -67,6 +70,7 @@ static void probe_on_end(struct client_stream *probe, const struct client_result
     }
 }
 
+/* If the member reports that it has no leader, probes the other members, unless probes are already in flight. */
 static void sentinel_on_end(struct client_stream *sentinel, const struct client_result *result)
 {
     struct leader_watch *watch = ((struct watched_endpoint *)sentinel->ctx)->watch;
@@ -91,7 +95,7 @@ static void ignore_message(struct client_stream *, struct slice)
 {
 }
 
-static struct watched_endpoint *endpoint_get(struct leader_watch *watch, const char *text)
+static struct watched_endpoint *endpoint_get(struct leader_watch *watch, const char *address)
 {
     static const struct client_stream_handler sentinel_events = {.message = ignore_message,
                                                                  .end = sentinel_on_end};
@@ -99,17 +103,17 @@ static struct watched_endpoint *endpoint_get(struct leader_watch *watch, const c
                                                               .end = probe_on_end};
     LIST_FOR_EACH (&watch->endpoints, node) {
         struct watched_endpoint *known = CONTAINER_OF(node, struct watched_endpoint, link);
-        if (strcmp(known->text, text) == 0) {
+        if (strcmp(known->address, address) == 0) {
             return known;
         }
     }
     struct watched_endpoint *endpoint = NEW(struct watched_endpoint);
     endpoint->watch = watch;
-    endpoint->text = mem_strdup(text);
+    endpoint->address = mem_strdup(address);
     endpoint->probe = (struct client_stream){
         .path = method_path(METHOD_LEASE_KEEP_ALIVE),
         .handler = &probe_events,
-        .remote = client_endpoint(watch->client, slice_str(text)),
+        .remote = client_endpoint(watch->client, slice_str(address)),
         .ctx = endpoint,
     };
     endpoint->sentinel = endpoint->probe;
@@ -129,7 +133,7 @@ static void endpoint_free(struct watched_endpoint *endpoint)
     }
     client_stream_cancel(&endpoint->sentinel);
     list_del(&endpoint->link);
-    mem_free(endpoint->text);
+    mem_free(endpoint->address);
     mem_free(endpoint);
 }
 
@@ -140,18 +144,20 @@ static void renew_sentinels(struct timer *timer)
     bool is_needed = !list_empty(&watch->dependents);
     LIST_FOR_EACH (&watch->endpoints, node) {
         struct watched_endpoint *endpoint = CONTAINER_OF(node, struct watched_endpoint, link);
-        if (!is_needed || client_endpoint(watch->client, slice_str(endpoint->text)) == NULL) {
+        if (!is_needed || client_endpoint(watch->client, slice_str(endpoint->address)) == NULL) {
             endpoint_free(endpoint);
         }
     }
     if (!is_needed) {
         return;
     }
-    /* A probe could otherwise overtake the refusal of a new sentinel. */
+    /* Open no sentinel while probes are in flight: a probe's response could arrive before the member rejects the new
+     * sentinel, and would count as proof of a leader. */
     for (size_t i = 0; i < client_endpoint_count(watch->client) && watch->probe_count == 0; i++) {
         struct watched_endpoint *endpoint =
             endpoint_get(watch, client_endpoint_text(watch->client, i));
-        /* A stopping upstream member waits for its streams, for up to its request timeout. */
+        /* Close the sentinel after a GOAWAY: a stopping upstream member waits for its streams, for up to its request
+         * timeout. */
         if (client_stream_is_draining(&endpoint->sentinel)) {
             client_stream_cancel(&endpoint->sentinel);
         }

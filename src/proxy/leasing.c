@@ -1,15 +1,25 @@
-/* The leasing cache's session, ownership keys and reads. leasing.h describes the protocol, and owned_keys.h the
- * states of a key. */
+/* The leasing cache's session, ownership keys and reads. leasing.h describes the protocol. The states of a key
+ * (owned_keys.h) change as follows:
+ *
+ *   none, UNOWNED   -> ACQUIRING  a client reads the key (if UNOWNED, after REACQUIRE_DELAY_NS)
+ *   ACQUIRING       -> HELD       the transaction has created the ownership key
+ *   ACQUIRING, HELD -> UNOWNED    the transaction's condition failed, or the ownership key was deleted
+ *   any             -> RELEASING  a writer revokes the key, it is evicted, or a request's outcome is unknown
+ *   RELEASING       -> UNOWNED    the deletion of the ownership key has finished
+ *
+ * Cached values are served only while the session's lease is certainly valid and the ownership keys are watched. If
+ * the session, a watch or a release fails, leasing__reset() drops all keys and opens a new session. */
 #include "proxy/leasing_priv.h"
 
 #include "codec/proto/pbwire.h"
 
 #define TTL_S 3 /* Writers wait this long for a dead proxy; etcdctl times out after 5 s. */
-#define RETRY_NS NS_PER_SEC          /* between sessions */
-#define REFUSED_NS (10 * NS_PER_SEC) /* between sessions, if the last one was never established */
+#define RETRY_NS NS_PER_SEC /* between sessions */
+/* The pause between sessions, if the last one was never established. */
+#define FAILING_RETRY_NS (10 * NS_PER_SEC)
 /* A key that was not acquired, or was released, is left alone for this long: one that others write constantly is
  * not worth owning. */
-#define UNOWNED_NS (NS_PER_SEC / 2)
+#define REACQUIRE_DELAY_NS (NS_PER_SEC / 2)
 #define REVOKE "REVOKE"
 
 int64_t leasing__lease(const struct leasing *leasing)
@@ -32,7 +42,7 @@ static struct slice ownership_key(const struct leasing *leasing, struct arena *a
                                   struct slice key)
 {
     struct slice prefix = leasing->ownership.from;
-    struct slice rest = slice_skip(key, leasing->space.len);
+    struct slice rest = slice_skip(key, leasing->namespace_prefix.len);
     uint8_t *bytes = arena_alloc(arena, prefix.len + rest.len + 1);
     memcpy(bytes, prefix.data, prefix.len);
     if (rest.len > 0) {
@@ -41,11 +51,12 @@ static struct slice ownership_key(const struct leasing *leasing, struct arena *a
     return slice_of(bytes, prefix.len + rest.len);
 }
 
-struct owned_range leasing__ownership(const struct leasing *leasing, struct arena *arena,
-                                      struct owned_range keys)
+struct owned_range leasing__ownership_range(const struct leasing *leasing, struct arena *arena,
+                                            struct owned_range keys)
 {
-    bool is_endless =
-        (keys.end.len == 1 && keys.end.data[0] == 0) || !slice_starts(keys.end, leasing->space);
+    /* The range has no upper bound within the namespace if its end is "\0" or lies outside the namespace. */
+    bool is_endless = (keys.end.len == 1 && keys.end.data[0] == 0) ||
+                      !slice_starts(keys.end, leasing->namespace_prefix);
     struct owned_range range = {.from = ownership_key(leasing, arena, keys.from)};
     if (keys.end.len > 0) {
         range.end = is_endless ? leasing->ownership.end : ownership_key(leasing, arena, keys.end);
@@ -54,21 +65,22 @@ struct owned_range leasing__ownership(const struct leasing *leasing, struct aren
 }
 
 /* Returns the key that an ownership key stands for. */
-static struct slice owned_by(const struct leasing *leasing, struct arena *arena,
-                             struct slice ownership)
+static struct slice key_of_ownership_key(const struct leasing *leasing, struct arena *arena,
+                                         struct slice ownership)
 {
     struct slice rest = slice_skip(ownership, leasing->ownership.from.len);
-    uint8_t *bytes = arena_alloc(arena, leasing->space.len + rest.len + 1);
-    memcpy(bytes, leasing->space.data, leasing->space.len);
-    memcpy(bytes + leasing->space.len, rest.data, rest.len);
-    return slice_of(bytes, leasing->space.len + rest.len);
+    uint8_t *bytes = arena_alloc(arena, leasing->namespace_prefix.len + rest.len + 1);
+    memcpy(bytes, leasing->namespace_prefix.data, leasing->namespace_prefix.len);
+    memcpy(bytes + leasing->namespace_prefix.len, rest.data, rest.len);
+    return slice_of(bytes, leasing->namespace_prefix.len + rest.len);
 }
 
 /* ---- parts of transactions -------------------------------------------------------------------- */
 
-Etcdserverpb__Compare *leasing__created(struct arena *arena, struct owned_range keys,
-                                        Etcdserverpb__Compare__CompareResult result,
-                                        int64_t revision)
+Etcdserverpb__Compare *leasing__compare_create_revision(struct arena *arena,
+                                                        struct owned_range keys,
+                                                        Etcdserverpb__Compare__CompareResult result,
+                                                        int64_t revision)
 {
     Etcdserverpb__Compare *compare = pb_new(arena, &etcdserverpb__compare__descriptor);
     compare->result = result;
@@ -80,7 +92,7 @@ Etcdserverpb__Compare *leasing__created(struct arena *arena, struct owned_range 
     return compare;
 }
 
-static Etcdserverpb__Compare *has_lease(struct arena *arena, struct slice key, int64_t lease)
+static Etcdserverpb__Compare *compare_lease(struct arena *arena, struct slice key, int64_t lease)
 {
     Etcdserverpb__Compare *compare = pb_new(arena, &etcdserverpb__compare__descriptor);
     compare->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE;
@@ -90,17 +102,17 @@ static Etcdserverpb__Compare *has_lease(struct arena *arena, struct slice key, i
     return compare;
 }
 
-static Etcdserverpb__RequestOp *operation(struct arena *arena,
-                                          Etcdserverpb__RequestOp__RequestCase kind)
+static Etcdserverpb__RequestOp *new_op(struct arena *arena,
+                                       Etcdserverpb__RequestOp__RequestCase kind)
 {
     Etcdserverpb__RequestOp *op = pb_new(arena, &etcdserverpb__request_op__descriptor);
     op->request_case = kind;
     return op;
 }
 
-Etcdserverpb__RequestOp *leasing__read(struct arena *arena, struct owned_range keys)
+Etcdserverpb__RequestOp *leasing__range_op(struct arena *arena, struct owned_range keys)
 {
-    Etcdserverpb__RequestOp *op = operation(arena, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE);
+    Etcdserverpb__RequestOp *op = new_op(arena, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE);
     op->request_range = pb_new(arena, &etcdserverpb__range_request__descriptor);
     op->request_range->key = pb_binary(keys.from);
     op->request_range->range_end = pb_binary(keys.end);
@@ -108,10 +120,10 @@ Etcdserverpb__RequestOp *leasing__read(struct arena *arena, struct owned_range k
 }
 
 /* With `lease` 0, the key keeps its current lease. */
-Etcdserverpb__RequestOp *leasing__put(struct arena *arena, struct slice key, const char *value,
-                                      int64_t lease)
+Etcdserverpb__RequestOp *leasing__put_op(struct arena *arena, struct slice key, const char *value,
+                                         int64_t lease)
 {
-    Etcdserverpb__RequestOp *op = operation(arena, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT);
+    Etcdserverpb__RequestOp *op = new_op(arena, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT);
     op->request_put = pb_new(arena, &etcdserverpb__put_request__descriptor);
     op->request_put->key = pb_binary(key);
     op->request_put->value = pb_binary(slice_str(value));
@@ -125,7 +137,7 @@ Etcdserverpb__RequestOp *leasing__put(struct arena *arena, struct slice key, con
 /* An ownership key that is being deleted. */
 struct release {
     struct leasing *leasing;
-    uint64_t id;
+    uint64_t id; /* owned_key.id when the release began */
     struct buf key;
 };
 
@@ -134,9 +146,10 @@ static void start_release(struct leasing *leasing, const struct owned_key *owned
 static void mark_unowned(struct leasing *leasing, struct owned_key *owned)
 {
     owned_key_set(&leasing->keys, owned, OWNED_UNOWNED);
-    owned->until = loop_now(leasing->proxy->loop) + UNOWNED_NS;
+    owned->until = loop_now(leasing->proxy->loop) + REACQUIRE_DELAY_NS;
 }
 
+/* Completes a release, or repeats the deletion if leasing__release() was called again meanwhile. */
 static void on_released(void *ctx, const struct client_result *result, void *reply)
 {
     struct release *release = ctx;
@@ -147,11 +160,12 @@ static void on_released(void *ctx, const struct client_result *result, void *rep
     } else if (reply == NULL) {
         leasing__reset(leasing, result->error);
     } else if (result->has_stray_attempt) {
-        /* It could delete the ownership key after this lease has acquired the key again. */
+        /* An earlier attempt may still be applied, and delete the ownership key after this lease has acquired the
+         * key again. Only a new lease rules that out. */
         leasing__reset(leasing, "an attempt to release a key had an unknown outcome");
-    } else if (owned->is_orphan) {
+    } else if (owned->must_delete_again) {
         start_release(leasing, owned);
-        owned->is_orphan = false;
+        owned->must_delete_again = false;
     } else {
         mark_unowned(leasing, owned);
     }
@@ -159,6 +173,7 @@ static void on_released(void *ctx, const struct client_result *result, void *rep
     mem_free(release);
 }
 
+/* Deletes the key's ownership key if it has this session's lease, and retries across outages. */
 static void start_release(struct leasing *leasing, const struct owned_key *owned)
 {
     struct arena arena;
@@ -169,9 +184,9 @@ static void start_release(struct leasing *leasing, const struct owned_key *owned
     buf_append_slice(&release->key, buf_slice(&owned->key));
     arena_init(&arena);
     struct slice key = ownership_key(leasing, &arena, buf_slice(&owned->key));
-    Etcdserverpb__Compare *condition = has_lease(&arena, key, leasing__lease(leasing));
+    Etcdserverpb__Compare *condition = compare_lease(&arena, key, leasing__lease(leasing));
     Etcdserverpb__RequestOp *delete =
-        operation(&arena, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE);
+        new_op(&arena, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE);
     delete->request_delete_range = pb_new(&arena, &etcdserverpb__delete_range_request__descriptor);
     delete->request_delete_range->key = pb_binary(key);
     txn.n_compare = 1;
@@ -188,8 +203,8 @@ void leasing__release(struct leasing *leasing, struct slice key)
 {
     struct owned_key *owned = owned_keys_find(&leasing->keys, key);
     if (owned != NULL && owned->state == OWNED_RELEASING) {
-        /* The ownership key may have been created after the pending deletion. */
-        owned->is_orphan = true;
+        /* Delete once more afterwards: the ownership key may have been created after the pending deletion. */
+        owned->must_delete_again = true;
         return;
     }
     if (owned == NULL) {
@@ -204,7 +219,7 @@ void leasing__release(struct leasing *leasing, struct slice key)
 void leasing__reset(struct leasing *leasing, const char *why)
 {
     struct grpc_proxy *proxy = leasing->proxy;
-    uint64_t pause_ns = leasing->is_failing ? REFUSED_NS : RETRY_NS;
+    uint64_t pause_ns = leasing->is_failing ? FAILING_RETRY_NS : RETRY_NS;
     if (!leasing->is_failing) {
         LOG_WARN(proxy->log,
                  "the proxy's read cache (--experimental-leasing-prefix) has failed; forwarding "
@@ -225,26 +240,31 @@ void leasing__reset(struct leasing *leasing, const char *why)
     timer_start(proxy->loop, &leasing->retry, loop_now(proxy->loop) + pause_ns);
 }
 
-static void on_event(struct leasing *leasing, struct arena *arena, const Mvccpb__Event *event)
+/* Applies a change of an ownership key. A put with our lease releases the key, unless it is the put by which we
+ * acquire it. A deletion ends our ownership, unless it predates the acquisition. */
+static void on_ownership_event(struct leasing *leasing, struct arena *arena,
+                               const Mvccpb__Event *event)
 {
     const Mvccpb__KeyValue *kv = event->kv;
-    struct slice key = owned_by(leasing, arena, pb_bytes(kv->key));
+    struct slice key = key_of_ownership_key(leasing, arena, pb_bytes(kv->key));
     struct owned_key *owned = owned_keys_find(&leasing->keys, key);
     enum owned_state state = owned == NULL ? OWNED_UNOWNED : owned->state;
     if (event->type == MVCCPB__EVENT__EVENT_TYPE__PUT) {
-        bool is_usual = (state == OWNED_ACQUIRING || state == OWNED_HELD) &&
-                        !slice_eq_str(pb_bytes(kv->value), REVOKE);
-        if (kv->lease == leasing__lease(leasing) && !is_usual) {
+        bool is_expected = (state == OWNED_ACQUIRING || state == OWNED_HELD) &&
+                           !slice_eq_str(pb_bytes(kv->value), REVOKE);
+        if (kv->lease == leasing__lease(leasing) && !is_expected) {
             leasing__release(leasing, key);
         }
     } else if (state == OWNED_ACQUIRING) {
-        owned->created = kv->mod_revision; /* This deletion may invalidate the pending response. */
-    } else if (state == OWNED_HELD && kv->mod_revision > owned->created) {
+        /* on_acquired() ignores an acquisition older than this */
+        owned->ownership_revision = kv->mod_revision;
+    } else if (state == OWNED_HELD && kv->mod_revision > owned->ownership_revision) {
         mark_unowned(leasing, owned);
     }
 }
 
-static void on_ownership(struct client_watch *, const struct client_watch_update *update, void *ctx)
+static void on_ownership_update(struct client_watch *, const struct client_watch_update *update,
+                                void *ctx)
 {
     struct leasing *leasing = ctx;
     struct arena arena;
@@ -256,12 +276,12 @@ static void on_ownership(struct client_watch *, const struct client_watch_update
     leasing->is_failing = false;
     arena_init(&arena);
     for (size_t i = 0; i < update->response->n_events; i++) {
-        on_event(leasing, &arena, update->response->events[i]);
+        on_ownership_event(leasing, &arena, update->response->events[i]);
     }
     arena_fini(&arena);
 }
 
-static void on_session(struct client_session *, const char *error, void *ctx)
+static void on_session_ready(struct client_session *, const char *error, void *ctx)
 {
     struct leasing *leasing = ctx;
     const struct client_watch_options options = {
@@ -273,10 +293,10 @@ static void on_session(struct client_session *, const char *error, void *ctx)
         leasing__reset(leasing, error);
         return;
     }
-    leasing->watch = client_watch_start(leasing->watcher, &options, on_ownership, leasing);
+    leasing->watch = client_watch_start(leasing->watcher, &options, on_ownership_update, leasing);
 }
 
-static void on_lost(struct client_session *, const char *error, void *ctx)
+static void on_session_lost(struct client_session *, const char *error, void *ctx)
 {
     leasing__reset(ctx, error);
 }
@@ -288,8 +308,8 @@ static void open_session(struct timer *timer)
         .client = leasing->proxy->client,
         .keeper = leasing->keeper,
         .ttl_s = TTL_S,
-        .ready = on_session,
-        .lost = on_lost,
+        .ready = on_session_ready,
+        .lost = on_session_lost,
         .ctx = leasing,
     };
     leasing->session = client_session_open(&options);
@@ -300,14 +320,14 @@ struct leasing *leasing_new(struct grpc_proxy *proxy, struct slice prefix)
     struct leasing *leasing = NEW(struct leasing);
     struct arena *arena = &proxy->arena;
     leasing->proxy = proxy;
-    leasing->space = proxy->rewriting.prefix;
-    leasing->ownership.from = slice_str(arena_printf(arena, "%.*s%.*s", (int)leasing->space.len,
-                                                     (const char *)leasing->space.data,
-                                                     (int)prefix.len, (const char *)prefix.data));
+    leasing->namespace_prefix = proxy->rewriting.prefix;
+    leasing->ownership.from = slice_str(arena_printf(
+        arena, "%.*s%.*s", (int)leasing->namespace_prefix.len,
+        (const char *)leasing->namespace_prefix.data, (int)prefix.len, (const char *)prefix.data));
     leasing->ownership.end = client_prefix_end(arena, leasing->ownership.from);
     owned_keys_init(&leasing->keys, env_random_u64(proxy->env));
     leasing->keeper = client_keeper_new(proxy->client);
-    leasing->watcher = client_watcher_new(proxy->client, proxy->has_several);
+    leasing->watcher = client_watcher_new(proxy->client, proxy->can_fail_over);
     leasing->hits = metrics_counter(proxy->metrics, "etcdc_grpc_proxy_owned_reads_total",
                                     "Linearizable reads served from the proxy's cache.", "");
     timer_init(&leasing->retry, open_session);
@@ -340,8 +360,8 @@ void leasing__call_reply(struct leased_call *leased, const void *message)
     leasing__call_end(leased, &ok, pb_encode_arena(message, &leased->arena));
 }
 
-void leasing__step(struct leased_call *leased, enum method_id method, struct slice request,
-                   client_done_fn *done)
+void leasing__start_step(struct leased_call *leased, enum method_id method, struct slice request,
+                         client_done_fn *done)
 {
     leased->step = (struct client_call){
         CLIENT_CALL_OF(method),
@@ -369,11 +389,13 @@ const Etcdserverpb__TxnResponse *leasing__txn_reply(struct leased_call *leased,
     return txn;
 }
 
-Etcdserverpb__RangeResponse *leasing__range_of(const Etcdserverpb__TxnResponse *txn, size_t at)
+Etcdserverpb__RangeResponse *leasing__range_response(const Etcdserverpb__TxnResponse *txn,
+                                                     size_t index)
 {
-    bool is_read = at < txn->n_responses && txn->responses[at]->response_case ==
-                                                ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
-    return is_read ? txn->responses[at]->response_range : NULL;
+    bool is_read =
+        index < txn->n_responses &&
+        txn->responses[index]->response_case == ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
+    return is_read ? txn->responses[index]->response_range : NULL;
 }
 
 /* ---- reads ------------------------------------------------------------------------------------ */
@@ -406,8 +428,10 @@ bool leasing_find(struct leasing *leasing, struct slice request, struct slice *r
     return true;
 }
 
-/* An owned key was written: by this proxy, or by a client that does not use the proxies. */
-static void on_change(struct client_watch *, const struct client_watch_update *update, void *ctx)
+/* Drops the cached value of an owned key that was written since: by this proxy, or by a client that bypasses the
+ * proxies. */
+static void on_owned_key_update(struct client_watch *, const struct client_watch_update *update,
+                                void *ctx)
 {
     struct leasing *leasing = ctx;
     if (update->is_end) {
@@ -418,13 +442,14 @@ static void on_change(struct client_watch *, const struct client_watch_update *u
         const Mvccpb__KeyValue *kv = update->response->events[i]->kv;
         struct owned_key *owned = owned_keys_find(&leasing->keys, pb_bytes(kv->key));
         if (owned != NULL) {
-            owned_key_heard(&leasing->keys, owned, kv->mod_revision);
+            owned_key_note_change(&leasing->keys, owned, kv->mod_revision);
         }
     }
 }
 
-void leasing__fill(struct leasing *leasing, struct owned_key *owned, uint64_t changed,
-                   const Etcdserverpb__ResponseHeader *header, Etcdserverpb__RangeResponse *range)
+void leasing__cache_value(struct leasing *leasing, struct owned_key *owned, uint64_t generation,
+                          const Etcdserverpb__ResponseHeader *header,
+                          Etcdserverpb__RangeResponse *range)
 {
     struct buf value = {0};
     if (header == NULL || (range->n_kvs > 0 && range->kvs[0]->lease != 0)) {
@@ -432,58 +457,62 @@ void leasing__fill(struct leasing *leasing, struct owned_key *owned, uint64_t ch
     }
     range->header = (Etcdserverpb__ResponseHeader *)(uintptr_t)header;
     pb_encode(range, &value);
-    if (owned_key_fill(&leasing->keys, owned, changed, header->revision, buf_slice(&value)) &&
+    /* With the first cached value, start to watch the key for writes that bypass the proxies. */
+    if (owned_key_fill(&leasing->keys, owned, generation, header->revision, buf_slice(&value)) &&
         owned->watch == NULL) {
         const struct client_watch_options options = {.key = buf_slice(&owned->key),
                                                      .start_revision = header->revision + 1,
                                                      .is_established = true};
-        owned->watch = client_watch_start(leasing->watcher, &options, on_change, leasing);
+        owned->watch = client_watch_start(leasing->watcher, &options, on_owned_key_update, leasing);
     }
     buf_fini(&value);
 }
 
 /* Returns the owned_key for which the read began, or NULL if that has been removed since. */
-static struct owned_key *owned_of(const struct leased_call *leased)
+static struct owned_key *find_owned_key(const struct leased_call *leased)
 {
     struct owned_key *owned = owned_keys_find(&leased->leasing->keys, leased->key);
     return owned != NULL && owned->id == leased->id ? owned : NULL;
 }
 
+/* Returns the response of a plain read to the client, and caches it if the key is held and unchanged. */
 static void on_read(struct client_call *step, const struct client_result *result,
                     struct slice reply)
 {
     struct leased_call *leased = step->ctx;
-    struct owned_key *owned = owned_of(leased);
+    struct owned_key *owned = find_owned_key(leased);
     Etcdserverpb__RangeResponse *range = NULL;
     if (result->status == GRPC_OK && owned != NULL &&
         pb_decode_limits(&leased->arena, &etcdserverpb__range_response__descriptor, reply,
                          CLIENT_REPLY_LIMITS, &range, NULL) == ERR_OK) {
-        leasing__fill(leased->leasing, owned, leased->changed, range->header, range);
+        leasing__cache_value(leased->leasing, owned, leased->generation, range->header, range);
     }
     leasing__call_end(leased, result, reply);
 }
 
+/* Handles the response to acquire(): records whether the key is ours, and returns the value to the client. */
 static void on_acquired(struct client_call *step, const struct client_result *result,
                         struct slice reply)
 {
     struct leased_call *leased = step->ctx;
     struct leasing *leasing = leased->leasing;
     const Etcdserverpb__TxnResponse *txn = leasing__txn_reply(leased, result, reply);
-    Etcdserverpb__RangeResponse *range = txn == NULL ? NULL : leasing__range_of(txn, 0);
-    struct owned_key *owned = owned_of(leased);
+    Etcdserverpb__RangeResponse *range = txn == NULL ? NULL : leasing__range_response(txn, 0);
+    struct owned_key *owned = find_owned_key(leased);
     bool is_acquiring = owned != NULL && owned->state == OWNED_ACQUIRING;
     if (range == NULL) {
         if (is_acquiring) {
             leasing__release(leasing, leased->key);
         }
         /* A plain read may succeed where the transaction was rejected for lack of space or permission. */
-        leasing__step(leased, METHOD_RANGE, leased->call->request, on_read);
+        leasing__start_step(leased, METHOD_RANGE, leased->call->request, on_read);
         return;
     }
-    if (is_acquiring && txn->succeeded && txn->header->revision > owned->created) {
+    /* The key is ours unless the watch has already reported a later deletion of its ownership key. */
+    if (is_acquiring && txn->succeeded && txn->header->revision > owned->ownership_revision) {
         owned_key_set(&leasing->keys, owned, OWNED_HELD);
-        owned->created = txn->header->revision;
-        leasing__fill(leasing, owned, leased->changed, txn->header, range);
+        owned->ownership_revision = txn->header->revision;
+        leasing__cache_value(leasing, owned, leased->generation, txn->header, range);
     } else if (is_acquiring) {
         mark_unowned(leasing, owned);
     }
@@ -491,32 +520,34 @@ static void on_acquired(struct client_call *step, const struct client_result *re
     leasing__call_reply(leased, range);
 }
 
+/* Reads the key in a transaction that also creates its ownership key, if there is none and the key has no lease. */
 static void acquire(struct leased_call *leased)
 {
     struct leasing *leasing = leased->leasing;
     struct arena *arena = &leased->arena;
     struct owned_range key = {.from = leased->key};
-    struct owned_range ownership = leasing__ownership(leasing, arena, key);
+    struct owned_range ownership = leasing__ownership_range(leasing, arena, key);
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__RequestOp *read = leasing__read(arena, key);
+    Etcdserverpb__RequestOp *read = leasing__range_op(arena, key);
     Etcdserverpb__Compare *conditions[] = {
-        leasing__created(arena, ownership, ETCDSERVERPB__COMPARE__COMPARE_RESULT__EQUAL, 0),
-        has_lease(arena, leased->key, 0),
+        leasing__compare_create_revision(arena, ownership,
+                                         ETCDSERVERPB__COMPARE__COMPARE_RESULT__EQUAL, 0),
+        compare_lease(arena, leased->key, 0),
     };
-    Etcdserverpb__RequestOp *own[] = {
-        read, leasing__put(arena, ownership.from, "", leasing__lease(leasing))};
+    Etcdserverpb__RequestOp *read_and_own[] = {
+        read, leasing__put_op(arena, ownership.from, "", leasing__lease(leasing))};
     txn.n_compare = ARRAY_LEN(conditions);
     txn.compare = conditions;
-    txn.n_success = ARRAY_LEN(own);
-    txn.success = own;
+    txn.n_success = ARRAY_LEN(read_and_own);
+    txn.success = read_and_own;
     txn.n_failure = 1;
     txn.failure = &read;
-    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_acquired);
+    leasing__start_step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_acquired);
 }
 
 /* Returns true if another key can be added. In a full table, the least recently used key is evicted; if it is
  * held, its slot becomes free only after the release. */
-static bool make_room(struct leasing *leasing)
+static bool try_free_slot(struct leasing *leasing)
 {
     struct owned_key *oldest = owned_keys_oldest(&leasing->keys);
     if (!owned_keys_is_full(&leasing->keys)) {
@@ -533,6 +564,8 @@ static bool make_room(struct leasing *leasing)
     return false;
 }
 
+/* Starts a read that missed the cache: a plain read of a held key, or else an acquisition. Returns NULL if the read
+ * is to bypass the cache. */
 static struct leased_call *read_start(struct leasing *leasing, struct client_call *call)
 {
     struct slice key = plain_key(call->request);
@@ -541,7 +574,8 @@ static struct leased_call *read_start(struct leasing *leasing, struct client_cal
     }
     struct owned_key *owned = owned_keys_find(&leasing->keys, key);
     bool is_unowned = owned != NULL && owned->state == OWNED_UNOWNED;
-    if (owned == NULL ? !make_room(leasing)
+    /* Bypass the cache if a new key finds no slot, or if a known key is neither held nor due to be acquired again. */
+    if (owned == NULL ? !try_free_slot(leasing)
                       : owned->state != OWNED_HELD &&
                             !(is_unowned && owned->until <= loop_now(leasing->proxy->loop))) {
         return NULL;
@@ -554,9 +588,9 @@ static struct leased_call *read_start(struct leasing *leasing, struct client_cal
     struct leased_call *leased = leasing__call_new(leasing, call);
     leased->key = key;
     leased->id = owned->id;
-    leased->changed = owned->changed;
+    leased->generation = owned->generation;
     if (owned->state == OWNED_HELD) {
-        leasing__step(leased, METHOD_RANGE, call->request, on_read);
+        leasing__start_step(leased, METHOD_RANGE, call->request, on_read);
     } else {
         acquire(leased);
     }
@@ -575,7 +609,7 @@ struct leased_call *leasing_call_start(struct leasing *leasing, struct client_ca
 void leasing_call_abort(struct leased_call *leased)
 {
     struct loop *loop = leased->leasing->proxy->loop;
-    leased->call->deadline = 0; /* also ends the later steps */
+    leased->call->deadline = 0; /* An expired deadline makes every later step fail, too. */
     if (timer_running(&leased->timer)) {
         timer_start(loop, &leased->timer, loop_now(loop));
     } else {

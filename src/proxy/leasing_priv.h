@@ -11,8 +11,8 @@
 
 struct leasing {
     struct grpc_proxy *proxy;
-    struct slice space;           /* --namespace, with which all keys begin */
-    struct owned_range ownership; /* of all ownership keys */
+    struct slice namespace_prefix; /* --namespace, with which all keys begin */
+    struct owned_range ownership;  /* of all ownership keys */
     struct owned_keys keys;
     struct client_keeper *keeper;
     struct client_session *session; /* NULL while waiting to retry */
@@ -32,9 +32,9 @@ struct leased_call {
     struct timer timer;      /* leasing_write.c: until the next attempt */
     struct arena arena;      /* of the step */
     /* Reads. */
-    struct slice key; /* in the client's request */
-    uint64_t id;      /* of the owned_key */
-    uint64_t changed; /* owned_key.changed when the read began */
+    struct slice key;    /* in the client's request */
+    uint64_t id;         /* of the owned_key */
+    uint64_t generation; /* owned_key.generation when the read began */
     /* Writes. */
     struct leased_write *write;
 };
@@ -47,36 +47,39 @@ void leasing__call_end(struct leased_call *leased, const struct client_result *r
                        struct slice reply);
 void leasing__call_reply(struct leased_call *leased, const void *message);
 /* Sends a request to the cluster on behalf of the client. `request` must outlive the step. */
-void leasing__step(struct leased_call *leased, enum method_id method, struct slice request,
-                   client_done_fn *done);
+void leasing__start_step(struct leased_call *leased, enum method_id method, struct slice request,
+                         client_done_fn *done);
 
 /* Decodes a transaction's response into the step's arena. Returns NULL if the call failed or the response is
  * malformed. */
 const Etcdserverpb__TxnResponse *leasing__txn_reply(struct leased_call *leased,
                                                     const struct client_result *result,
                                                     struct slice reply);
-/* Response number `at` of a transaction, when it is that of a read; else NULL. */
-Etcdserverpb__RangeResponse *leasing__range_of(const Etcdserverpb__TxnResponse *txn, size_t at);
+/* Returns the transaction's response number `index` if it is a RangeResponse, or else NULL. */
+Etcdserverpb__RangeResponse *leasing__range_response(const Etcdserverpb__TxnResponse *txn,
+                                                     size_t index);
 
 int64_t leasing__lease(const struct leasing *leasing); /* 0: none */
-/* The range of the ownership keys of these keys. */
-struct owned_range leasing__ownership(const struct leasing *leasing, struct arena *arena,
-                                      struct owned_range keys);
+/* Returns the range of the ownership keys that correspond to `keys`. */
+struct owned_range leasing__ownership_range(const struct leasing *leasing, struct arena *arena,
+                                            struct owned_range keys);
 /* Releases a key: drops its value, and deletes its ownership key if that has this session's lease. */
 void leasing__release(struct leasing *leasing, struct slice key);
 /* Releases all keys by revoking the lease, and opens a new session after a pause. */
 void leasing__reset(struct leasing *leasing, const char *why);
-/* Caches the result of a read, with its header. `changed` is the value of owned->changed before the read. */
-void leasing__fill(struct leasing *leasing, struct owned_key *owned, uint64_t changed,
-                   const Etcdserverpb__ResponseHeader *header, Etcdserverpb__RangeResponse *range);
+/* Caches the result of a read, with its header. `generation` is the value of owned->generation before the read. */
+void leasing__cache_value(struct leasing *leasing, struct owned_key *owned, uint64_t generation,
+                          const Etcdserverpb__ResponseHeader *header,
+                          Etcdserverpb__RangeResponse *range);
 
-/* Parts of transactions. */
-Etcdserverpb__Compare *leasing__created(struct arena *arena, struct owned_range keys,
-                                        Etcdserverpb__Compare__CompareResult result,
-                                        int64_t revision);
-Etcdserverpb__RequestOp *leasing__read(struct arena *arena, struct owned_range keys);
-Etcdserverpb__RequestOp *leasing__put(struct arena *arena, struct slice key, const char *value,
-                                      int64_t lease);
+/* Build the comparisons and operations of transactions. */
+Etcdserverpb__Compare *leasing__compare_create_revision(struct arena *arena,
+                                                        struct owned_range keys,
+                                                        Etcdserverpb__Compare__CompareResult result,
+                                                        int64_t revision);
+Etcdserverpb__RequestOp *leasing__range_op(struct arena *arena, struct owned_range keys);
+Etcdserverpb__RequestOp *leasing__put_op(struct arena *arena, struct slice key, const char *value,
+                                         int64_t lease);
 
 /* ---- leasing_write.c -------------------------------------------------------------------------- */
 

@@ -15,26 +15,28 @@
 #define REVOKE "REVOKE"
 #define PAUSE_MIN_NS (2 * NS_PER_MS)
 #define PAUSE_MAX_NS (200 * NS_PER_MS)
-#define REVOKED_MAX 64 /* per transaction; servers allow 128 operations by default */
+#define REVOKE_BATCH_MAX 64 /* per transaction; servers allow 128 operations by default */
 
 struct leased_write {
     enum rewrite_kind kind;
-    const void *message; /* the client's request */
-    struct owned_range *ranges;
+    const void *message;        /* the client's request */
+    struct owned_range *ranges; /* the keys that the request may write, in either branch */
     size_t count;
     size_t capacity;
-    bool has_token;
-    /* The write touches ownership keys, so all keys must be released first, including this proxy's. */
-    bool ends_all;
+    bool has_token; /* The client has an auth token, so nothing is read back for the cache. */
+    /* The write touches ownership keys themselves. Every ownership key in the namespace is then revoked first,
+     * including this proxy's. */
+    bool touches_ownership_keys;
     struct arena arena; /* holds this struct and its arrays */
     struct owned_write in_flight;
-    struct slice *kept; /* owned keys that the transaction reads back for the cache */
-    size_t kept_count;
-    int64_t known; /* up to this revision all ownership keys of the ranges are ours */
-    uint64_t pause_ns;
+    struct slice *read_back; /* owned keys that the transaction reads back for the cache */
+    size_t read_back_count;
+    /* All ownership keys of the ranges were ours at this revision; 0: not checked yet. */
+    int64_t ours_up_to;
+    uint64_t pause_ns; /* the next backoff */
 };
 
-static void attempt(struct leased_call *leased);
+static void start_attempt(struct leased_call *leased);
 
 /* ---- which keys ------------------------------------------------------------------------------- */
 
@@ -52,7 +54,7 @@ static void add_range(struct leased_write *write, ProtobufCBinaryData from, Prot
     write->ranges[write->count++] = (struct owned_range){pb_bytes(from), pb_bytes(end)};
 }
 
-/* Recursive: pb_decode() bounds the depth. */
+/* Adds the ranges that the operations may write. The recursion is bounded by the depth limit of pb_decode(). */
 static void add_operations(struct leased_write *write, Etcdserverpb__RequestOp *const *ops,
                            size_t count)
 {
@@ -78,7 +80,7 @@ static void add_operations(struct leased_write *write, Etcdserverpb__RequestOp *
     }
 }
 
-static FALLIBLE read_request(struct leased_write *write, struct slice request)
+static FALLIBLE decode_written_ranges(struct leased_write *write, struct slice request)
 {
     static const ProtobufCBinaryData none = {0};
     if (write->kind == REWRITE_PUT) {
@@ -107,7 +109,7 @@ static bool overlaps(const struct owned_range *a, const struct owned_range *b)
     return owned_range_has(a, b->from) || owned_range_has(b, a->from);
 }
 
-static int by_key(const void *a, const void *b)
+static int compare_ranges(const void *a, const void *b)
 {
     const struct owned_range *left = a;
     const struct owned_range *right = b;
@@ -119,9 +121,9 @@ static int by_key(const void *a, const void *b)
 static void sort_ranges(struct leased_write *write)
 {
     size_t count = 1;
-    qsort(write->ranges, write->count, sizeof(*write->ranges), by_key);
+    qsort(write->ranges, write->count, sizeof(*write->ranges), compare_ranges);
     for (size_t i = 1; i < write->count; i++) {
-        if (by_key(&write->ranges[count - 1], &write->ranges[i]) != 0) {
+        if (compare_ranges(&write->ranges[count - 1], &write->ranges[i]) != 0) {
             write->ranges[count++] = write->ranges[i];
         }
     }
@@ -129,9 +131,9 @@ static void sort_ranges(struct leased_write *write)
 }
 
 /* Merges all ranges into one, for a transaction that would otherwise have too many comparisons. */
-static void join_ranges(struct leased_write *write)
+static void merge_ranges(struct leased_write *write)
 {
-    struct owned_range *all = &write->ranges[0];
+    struct owned_range *merged = &write->ranges[0];
     for (size_t i = 0; i < write->count; i++) {
         struct slice end = write->ranges[i].end;
         if (end.len == 0) { /* a single key: the range ends at its successor */
@@ -141,7 +143,7 @@ static void join_ranges(struct leased_write *write)
             end = slice_of(next, key.len + 1);
         }
         bool is_endless = end.len == 1 && end.data[0] == 0;
-        all->end = i == 0 || is_endless || slice_cmp(all->end, end) < 0 ? end : all->end;
+        merged->end = i == 0 || is_endless || slice_cmp(merged->end, end) < 0 ? end : merged->end;
         if (is_endless) {
             break;
         }
@@ -149,18 +151,21 @@ static void join_ranges(struct leased_write *write)
     write->count = 1;
 }
 
+/* Sorts the ranges. If one includes ownership keys, replaces them all with the whole namespace. */
 static void normalize_ranges(const struct leasing *leasing, struct leased_write *write)
 {
     for (size_t i = 0; i < write->count; i++) {
-        write->ends_all = write->ends_all || overlaps(&write->ranges[i], &leasing->ownership);
+        write->touches_ownership_keys =
+            write->touches_ownership_keys || overlaps(&write->ranges[i], &leasing->ownership);
     }
     sort_ranges(write);
-    if (write->ends_all) {
-        bool has_space = leasing->space.len > 0;
+    if (write->touches_ownership_keys) {
+        bool has_namespace = leasing->namespace_prefix.len > 0;
         write->count = 1;
-        write->ranges[0].from = has_space ? leasing->space : SLICE("\0");
-        write->ranges[0].end =
-            has_space ? client_prefix_end(&write->arena, leasing->space) : SLICE("\0");
+        write->ranges[0].from = has_namespace ? leasing->namespace_prefix : SLICE("\0");
+        write->ranges[0].end = has_namespace
+                                   ? client_prefix_end(&write->arena, leasing->namespace_prefix)
+                                   : SLICE("\0");
     }
 }
 
@@ -180,23 +185,24 @@ static void end_write(struct leased_call *leased, const struct client_result *re
 
 /* Returns the client's transaction if it has no comparisons, or else NULL. Its operations are then inlined,
  * because a nested transaction has a lower limit on operations. */
-static const Etcdserverpb__TxnRequest *plain_txn(const struct leased_write *write)
+static const Etcdserverpb__TxnRequest *unconditional_txn(const struct leased_write *write)
 {
     const Etcdserverpb__TxnRequest *txn = write->kind == REWRITE_TXN ? write->message : NULL;
     return txn != NULL && txn->n_compare == 0 ? txn : NULL;
 }
 
 /* Returns how many operations of the wrapping transaction are the client's. */
-static size_t own_count(const struct leased_write *write)
+static size_t client_op_count(const struct leased_write *write)
 {
-    const Etcdserverpb__TxnRequest *txn = plain_txn(write);
+    const Etcdserverpb__TxnRequest *txn = unconditional_txn(write);
     return txn == NULL ? 1 : txn->n_success;
 }
 
-static void add_own(const struct leased_write *write, struct arena *arena,
-                    Etcdserverpb__TxnRequest *out)
+/* Appends the client's operations to the success branch of the wrapping transaction `out`. */
+static void add_client_ops(const struct leased_write *write, struct arena *arena,
+                           Etcdserverpb__TxnRequest *out)
 {
-    const Etcdserverpb__TxnRequest *txn = plain_txn(write);
+    const Etcdserverpb__TxnRequest *txn = unconditional_txn(write);
     void *message = (void *)(uintptr_t)write->message;
     for (size_t i = 0; txn != NULL && i < txn->n_success; i++) {
         out->success[out->n_success++] = txn->success[i];
@@ -220,16 +226,17 @@ static void add_own(const struct leased_write *write, struct arena *arena,
 
 /* Returns the response to the client's operation, with the transaction's header, or NULL if it has the wrong
  * type. */
-static void *own_reply(const struct leased_write *write, struct arena *arena,
-                       const Etcdserverpb__TxnResponse *txn)
+static void *client_response(const struct leased_write *write, struct arena *arena,
+                             const Etcdserverpb__TxnResponse *txn)
 {
-    if (plain_txn(write) != NULL && txn->n_responses >= own_count(write)) {
-        Etcdserverpb__TxnResponse *own = pb_new(arena, &etcdserverpb__txn_response__descriptor);
-        own->header = txn->header;
-        own->succeeded = true;
-        own->responses = txn->responses;
-        own->n_responses = own_count(write);
-        return own;
+    if (unconditional_txn(write) != NULL && txn->n_responses >= client_op_count(write)) {
+        Etcdserverpb__TxnResponse *response =
+            pb_new(arena, &etcdserverpb__txn_response__descriptor);
+        response->header = txn->header;
+        response->succeeded = true;
+        response->responses = txn->responses;
+        response->n_responses = client_op_count(write);
+        return response;
     }
     static const Etcdserverpb__ResponseOp__ResponseCase cases[] = {
         [REWRITE_PUT] = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT,
@@ -252,7 +259,8 @@ static void *own_reply(const struct leased_write *write, struct arena *arena,
     return op->response_txn;
 }
 
-/* Returns true if the outcome of the write is unknown: it may even be applied later. */
+/* Returns true if a write without a usable response may have been applied, or may be applied later. GRPC_OK then
+ * means a malformed response. */
 static bool is_outcome_unknown(const struct client_result *result)
 {
     switch (result->status) {
@@ -270,6 +278,7 @@ static bool is_outcome_unknown(const struct client_result *result)
     }
 }
 
+/* Releases the keys of a write with an unknown outcome. For a range, it releases all keys by resetting the session. */
 static void release_keys(struct leasing *leasing, const struct leased_write *write)
 {
     for (size_t i = 0; i < write->count; i++) {
@@ -285,24 +294,27 @@ static void release_keys(struct leasing *leasing, const struct leased_write *wri
     }
 }
 
-static void keep_states(struct leasing *leasing, const struct leased_write *write,
-                        const Etcdserverpb__TxnResponse *txn)
+/* Caches the new values that the transaction has read after the client's operations. */
+static void cache_read_back_values(struct leasing *leasing, const struct leased_write *write,
+                                   const Etcdserverpb__TxnResponse *txn)
 {
-    for (size_t i = 0; i < write->kept_count; i++) {
-        struct owned_key *owned = owned_keys_find(&leasing->keys, write->kept[i]);
-        Etcdserverpb__RangeResponse *range = leasing__range_of(txn, own_count(write) + i);
+    for (size_t i = 0; i < write->read_back_count; i++) {
+        struct owned_key *owned = owned_keys_find(&leasing->keys, write->read_back[i]);
+        Etcdserverpb__RangeResponse *range =
+            leasing__range_response(txn, client_op_count(write) + i);
         if (owned != NULL && range != NULL) {
-            leasing__fill(leasing, owned, write->in_flight.began, txn->header, range);
+            leasing__cache_value(leasing, owned, write->in_flight.begin_generation, txn->header,
+                                 range);
         }
     }
 }
 
-static void on_pause(struct timer *timer)
+static void on_backoff_end(struct timer *timer)
 {
-    attempt(CONTAINER_OF(timer, struct leased_call, timer));
+    start_attempt(CONTAINER_OF(timer, struct leased_call, timer));
 }
 
-static void pause_attempts(struct leased_call *leased)
+static void retry_after_backoff(struct leased_call *leased)
 {
     struct loop *loop = leased->leasing->proxy->loop;
     struct leased_write *write = leased->write;
@@ -317,69 +329,77 @@ static void on_revoked(struct client_call *step, const struct client_result *res
         end_write(leased, result);
         return;
     }
-    pause_attempts(leased); /* whether the keys were revoked or already deleted */
+    retry_after_backoff(leased); /* whether the keys were revoked or already deleted */
 }
 
 /* Revokes ownership keys in one transaction, on condition that each still has its create revision. */
-static void revoke(struct leased_call *leased, Mvccpb__KeyValue *const *rows, size_t count)
+static void revoke(struct leased_call *leased, Mvccpb__KeyValue *const *kvs, size_t count)
 {
     struct arena *arena = &leased->arena;
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
     txn.compare = arena_alloc(arena, count * sizeof(*txn.compare));
     txn.success = arena_alloc(arena, count * sizeof(*txn.success));
     for (size_t i = 0; i < count; i++) {
-        struct owned_range key = {.from = pb_bytes(rows[i]->key)};
-        txn.compare[i] = leasing__created(arena, key, ETCDSERVERPB__COMPARE__COMPARE_RESULT__EQUAL,
-                                          rows[i]->create_revision);
-        txn.success[i] = leasing__put(arena, key.from, REVOKE, 0);
+        struct owned_range key = {.from = pb_bytes(kvs[i]->key)};
+        txn.compare[i] = leasing__compare_create_revision(
+            arena, key, ETCDSERVERPB__COMPARE__COMPARE_RESULT__EQUAL, kvs[i]->create_revision);
+        txn.success[i] = leasing__put_op(arena, key.from, REVOKE, 0);
     }
     txn.n_compare = count;
     txn.n_success = count;
     leased->write->pause_ns = PAUSE_MIN_NS;
-    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_revoked);
+    leasing__start_step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_revoked);
 }
 
-static bool is_ours(const struct leased_call *leased, const Mvccpb__KeyValue *row)
+/* Returns true if the ownership key `kv` need not be revoked: it has our lease, and we hold or are acquiring its
+ * key. */
+static bool is_ours(const struct leased_call *leased, const Mvccpb__KeyValue *kv)
 {
     const struct leasing *leasing = leased->leasing;
-    if (leased->write->ends_all || row->lease == 0 || row->lease != leasing__lease(leasing)) {
+    if (leased->write->touches_ownership_keys || kv->lease == 0 ||
+        kv->lease != leasing__lease(leasing)) {
         return false;
     }
-    struct slice rest = slice_skip(pb_bytes(row->key), leasing->ownership.from.len);
+    struct slice rest = slice_skip(pb_bytes(kv->key), leasing->ownership.from.len);
     struct buf key = {0};
-    buf_append_slice(&key, leasing->space);
+    buf_append_slice(&key, leasing->namespace_prefix);
     buf_append_slice(&key, rest);
     const struct owned_key *owned = owned_keys_find(&leasing->keys, buf_slice(&key));
     buf_fini(&key);
     return owned != NULL && (owned->state == OWNED_HELD || owned->state == OWNED_ACQUIRING);
 }
 
-static void refused(struct leased_call *leased, const Etcdserverpb__TxnResponse *txn)
+/* Examines the ownership keys that the failure branch has read. Revokes those of other proxies, waits if all of
+ * these are already revoked, and retries immediately if there are none. */
+static void on_condition_failed(struct leased_call *leased, const Etcdserverpb__TxnResponse *txn)
 {
-    Mvccpb__KeyValue *rows[REVOKED_MAX];
+    Mvccpb__KeyValue *kvs[REVOKE_BATCH_MAX];
     size_t count = 0;
     bool has_others = false;
     for (size_t i = 0; i < txn->n_responses; i++) {
-        const Etcdserverpb__RangeResponse *range = leasing__range_of(txn, i);
+        const Etcdserverpb__RangeResponse *range = leasing__range_response(txn, i);
         for (size_t j = 0; range != NULL && j < range->n_kvs; j++) {
-            Mvccpb__KeyValue *row = range->kvs[j];
-            bool is_other = !is_ours(leased, row);
+            Mvccpb__KeyValue *kv = range->kvs[j];
+            bool is_other = !is_ours(leased, kv);
             has_others = has_others || is_other;
-            if (is_other && count < REVOKED_MAX && !slice_eq_str(pb_bytes(row->value), REVOKE)) {
-                rows[count++] = row;
+            if (is_other && count < REVOKE_BATCH_MAX &&
+                !slice_eq_str(pb_bytes(kv->value), REVOKE)) {
+                kvs[count++] = kv;
             }
         }
     }
     if (count > 0) {
-        revoke(leased, rows, count);
+        revoke(leased, kvs, count);
     } else if (has_others) {
-        pause_attempts(leased);
+        retry_after_backoff(leased);
     } else {
-        leased->write->known = txn->header->revision;
-        attempt(leased);
+        leased->write->ours_up_to = txn->header->revision;
+        start_attempt(leased);
     }
 }
 
+/* Handles the response to an attempt: replies to the client on success, retries after a failed condition or with
+ * fewer comparisons, and otherwise returns the error. */
 static void on_written(struct client_call *step, const struct client_result *result,
                        struct slice reply)
 {
@@ -391,20 +411,21 @@ static void on_written(struct client_call *step, const struct client_result *res
     struct leasing *leasing = leased->leasing;
     struct leased_write *write = leased->write;
     const Etcdserverpb__TxnResponse *txn = leasing__txn_reply(leased, result, reply);
-    void *message = txn != NULL && txn->succeeded ? own_reply(write, &leased->arena, txn) : NULL;
+    void *message =
+        txn != NULL && txn->succeeded ? client_response(write, &leased->arena, txn) : NULL;
     owned_keys_write_done(&write->in_flight);
     if (message != NULL) {
-        keep_states(leasing, write, txn);
+        cache_read_back_values(leasing, write, txn);
     }
     owned_keys_write_end(&leasing->keys, &write->in_flight);
     if (message != NULL) {
         write_free(write);
         leasing__call_reply(leased, message);
     } else if (txn != NULL && !txn->succeeded) {
-        refused(leased, txn);
+        on_condition_failed(leased, txn);
     } else if (write->count > 1 && status_is(result->message, STATUS_TOO_MANY_OPS)) {
-        join_ranges(write);
-        attempt(leased);
+        merge_ranges(write);
+        start_attempt(leased);
     } else {
         if (step->was_sent && is_outcome_unknown(result)) {
             release_keys(leasing, write);
@@ -414,15 +435,19 @@ static void on_written(struct client_call *step, const struct client_result *res
 }
 
 /* Returns the revision after which any ownership key created in the range would be another proxy's. */
-static int64_t known_of(const struct leased_call *leased, const struct owned_range *range,
-                        const struct owned_key *owned)
+static int64_t ours_up_to_revision(const struct leased_call *leased,
+                                   const struct owned_range *range, const struct owned_key *owned)
 {
     const struct leased_write *write = leased->write;
     bool is_held = range->end.len == 0 && owned != NULL && owned->state == OWNED_HELD;
-    return write->known != 0 ? write->known : is_held ? owned->created : 0;
+    return write->ours_up_to != 0 ? write->ours_up_to : is_held ? owned->ownership_revision : 0;
 }
 
-static void attempt(struct leased_call *leased)
+/* Sends this transaction, with one comparison and one read of ownership keys per written range:
+ *   if    create_revision(ownership keys) <= ours_up_to_revision()
+ *   then  the client's operations, and a read of each written key that we hold
+ *   else  read the ownership keys */
+static void start_attempt(struct leased_call *leased)
 {
     struct leasing *leasing = leased->leasing;
     struct leased_write *write = leased->write;
@@ -431,28 +456,28 @@ static void attempt(struct leased_call *leased)
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
     arena_reset(arena);
     txn.compare = arena_alloc(arena, count * sizeof(*txn.compare));
-    txn.success = arena_alloc(arena, (count + own_count(write)) * sizeof(*txn.success));
+    txn.success = arena_alloc(arena, (count + client_op_count(write)) * sizeof(*txn.success));
     txn.failure = arena_alloc(arena, count * sizeof(*txn.failure));
-    add_own(write, arena, &txn);
-    write->kept_count = 0;
+    add_client_ops(write, arena, &txn);
+    write->read_back_count = 0;
     for (size_t i = 0; i < count; i++) {
         const struct owned_range *range = &write->ranges[i];
-        struct owned_range ownership = leasing__ownership(leasing, arena, *range);
+        struct owned_range ownership = leasing__ownership_range(leasing, arena, *range);
         const struct owned_key *owned =
             range->end.len > 0 ? NULL : owned_keys_find(&leasing->keys, range->from);
-        txn.compare[txn.n_compare++] =
-            leasing__created(arena, ownership, ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS,
-                             known_of(leased, range, owned) + 1);
-        txn.failure[txn.n_failure++] = leasing__read(arena, ownership);
+        txn.compare[txn.n_compare++] = leasing__compare_create_revision(
+            arena, ownership, ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS,
+            ours_up_to_revision(leased, range, owned) + 1);
+        txn.failure[txn.n_failure++] = leasing__range_op(arena, ownership);
         if (owned != NULL && owned->state == OWNED_HELD && !write->has_token) {
-            txn.success[txn.n_success++] = leasing__read(arena, *range);
-            write->kept[write->kept_count++] = range->from;
+            txn.success[txn.n_success++] = leasing__range_op(arena, *range);
+            write->read_back[write->read_back_count++] = range->from;
         }
     }
     write->in_flight.ranges = write->ranges;
     write->in_flight.count = count;
     owned_keys_write_begin(&leasing->keys, &write->in_flight);
-    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_written);
+    leasing__start_step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_written);
 }
 
 struct leased_call *leasing__write_start(struct leasing *leasing, struct client_call *call,
@@ -465,15 +490,15 @@ struct leased_call *leasing__write_start(struct leasing *leasing, struct client_
     write->kind = kind;
     write->has_token = has_token;
     write->pause_ns = PAUSE_MIN_NS;
-    if (read_request(write, call->request) != ERR_OK || write->count == 0) {
+    if (decode_written_ranges(write, call->request) != ERR_OK || write->count == 0) {
         write_free(write);
         return NULL;
     }
     normalize_ranges(leasing, write);
-    write->kept = arena_alloc(&write->arena, write->count * sizeof(*write->kept));
+    write->read_back = arena_alloc(&write->arena, write->count * sizeof(*write->read_back));
     struct leased_call *leased = leasing__call_new(leasing, call);
     leased->write = write;
-    timer_init(&leased->timer, on_pause);
-    attempt(leased);
+    timer_init(&leased->timer, on_backoff_end);
+    start_attempt(leased);
     return leased;
 }

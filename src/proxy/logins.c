@@ -1,3 +1,7 @@
+/* A map from the SHA-256 of a token to the login that produced it, with the oldest evicted first. A principal is
+ *   'u' password hash, user name    for a token from a recorded login
+ *   't' SHA-256 of the token        for any other token
+ *   empty                           without a token */
 #include "proxy/logins.h"
 
 #include "base/coll.h"
@@ -12,9 +16,9 @@
 
 struct login {
     struct map_node node;
-    struct list link; /* logins.by_age */
-    uint8_t digest[SHA256_LEN];
-    uint64_t password_hash; /* seeded; it only distinguishes passwords */
+    struct list link;           /* logins.by_age */
+    uint8_t digest[SHA256_LEN]; /* of the token */
+    uint64_t password_hash;     /* seeded; it only distinguishes passwords */
     size_t user_len;
     uint8_t user[] COUNTED_BY(user_len);
 };
@@ -26,7 +30,8 @@ struct logins {
     uint64_t seed;
 };
 
-/* The last occurrence counts, as in every protobuf decoder, and so in the cluster's. */
+/* Returns a string field of a protobuf message, or an empty slice. If the field is repeated, the last value counts,
+ * as it does for the cluster. */
 static struct slice string_field(struct slice message, uint32_t number)
 {
     struct pbwire_iter fields = pbwire_iter_init(message);

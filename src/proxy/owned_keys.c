@@ -1,3 +1,4 @@
+/* A hash map of the owned keys, with a list in LRU order. owned_keys.h has the rules for caching a value. */
 #include "proxy/owned_keys.h"
 
 #include "base/digest.h"
@@ -38,8 +39,8 @@ struct owned_key *owned_keys_add(struct owned_keys *keys, struct slice key)
 {
     struct owned_key *owned = NEW(struct owned_key);
     ASSERT(owned_keys_find(keys, key) == NULL);
-    owned->id = ++keys->last_number;
-    owned->changed = owned->id;
+    owned->id = ++keys->last_generation;
+    owned->generation = owned->id;
     owned->state = OWNED_ACQUIRING;
     buf_append_slice(&owned->key, key);
     keys->bytes += key.len;
@@ -107,8 +108,8 @@ void owned_key_set(struct owned_keys *keys, struct owned_key *owned, enum owned_
     drop_value(keys, owned);
     owned->state = state;
     if (state != OWNED_HELD) {
-        owned->changed = ++keys->last_number;
-        owned->created = 0;
+        owned->generation = ++keys->last_generation;
+        owned->ownership_revision = 0;
         client_watch_free(&owned->watch);
     }
 }
@@ -119,7 +120,7 @@ void owned_key_use(struct owned_keys *keys, struct owned_key *owned)
     list_add_tail(&keys->by_use, &owned->link);
 }
 
-static bool is_written(const struct owned_keys *keys, struct slice key)
+static bool has_write_in_flight(const struct owned_keys *keys, struct slice key)
 {
     LIST_FOR_EACH (&keys->writes, node) {
         const struct owned_write *write = CONTAINER_OF(node, struct owned_write, link);
@@ -132,48 +133,50 @@ static bool is_written(const struct owned_keys *keys, struct slice key)
     return false;
 }
 
-void owned_key_heard(struct owned_keys *keys, struct owned_key *owned, int64_t revision)
+void owned_key_note_change(struct owned_keys *keys, struct owned_key *owned, int64_t revision)
 {
-    owned->heard = MAX(revision, owned->heard);
-    if (owned->read_at < owned->heard) {
+    owned->last_change_revision = MAX(revision, owned->last_change_revision);
+    if (owned->value_revision < owned->last_change_revision) {
         drop_value(keys, owned);
     }
 }
 
-bool owned_key_fill(struct owned_keys *keys, struct owned_key *owned, uint64_t changed,
+bool owned_key_fill(struct owned_keys *keys, struct owned_key *owned, uint64_t generation,
                     int64_t revision, struct slice value)
 {
-    if (owned->state != OWNED_HELD || owned->changed != changed || revision < owned->heard ||
-        value.len > OWNED_VALUE_MAX || is_written(keys, buf_slice(&owned->key))) {
+    if (owned->state != OWNED_HELD || owned->generation != generation ||
+        revision < owned->last_change_revision || value.len > OWNED_VALUE_MAX ||
+        has_write_in_flight(keys, buf_slice(&owned->key))) {
         return false;
     }
     drop_value(keys, owned);
     buf_append_slice(&owned->value, value);
     keys->bytes += value.len;
     owned->has_value = true;
-    owned->read_at = revision;
+    owned->value_revision = revision;
     return true;
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-static void renumber(struct owned_keys *keys, struct owned_key *owned, uint64_t number,
-                     bool is_begin)
+static void set_generation(struct owned_keys *keys, struct owned_key *owned, uint64_t generation,
+                           bool drops_value)
 {
-    owned->changed = number;
-    if (is_begin) {
+    owned->generation = generation;
+    if (drops_value) {
         drop_value(keys, owned);
     }
 }
 
-static void renumber_all(struct owned_keys *keys, const struct owned_write *write, uint64_t number,
-                         bool is_begin)
+/* Gives every key in the write's ranges a new generation, so that reads begun earlier are not cached (rule 2). */
+static void set_generation_of_written(struct owned_keys *keys, const struct owned_write *write,
+                                      uint64_t generation, bool drops_value)
 {
     for (size_t i = 0; i < write->count; i++) {
         const struct owned_range *range = &write->ranges[i];
-        struct owned_key *only = range->end.len == 0 ? owned_keys_find(keys, range->from) : NULL;
-        if (only != NULL) {
-            renumber(keys, only, number, is_begin);
+        struct owned_key *single = range->end.len == 0 ? owned_keys_find(keys, range->from) : NULL;
+        if (single != NULL) {
+            set_generation(keys, single, generation, drops_value);
         }
         if (range->end.len == 0) {
             continue;
@@ -181,7 +184,7 @@ static void renumber_all(struct owned_keys *keys, const struct owned_write *writ
         LIST_FOR_EACH (&keys->by_use, node) {
             struct owned_key *owned = CONTAINER_OF(node, struct owned_key, link);
             if (owned_range_has(range, buf_slice(&owned->key))) {
-                renumber(keys, owned, number, is_begin);
+                set_generation(keys, owned, generation, drops_value);
             }
         }
     }
@@ -189,10 +192,10 @@ static void renumber_all(struct owned_keys *keys, const struct owned_write *writ
 
 void owned_keys_write_begin(struct owned_keys *keys, struct owned_write *write)
 {
-    write->began = ++keys->last_number;
+    write->begin_generation = ++keys->last_generation;
     list_init(&write->link);
     list_add_tail(&keys->writes, &write->link);
-    renumber_all(keys, write, write->began, true);
+    set_generation_of_written(keys, write, write->begin_generation, true);
 }
 
 void owned_keys_write_done(struct owned_write *write)
@@ -202,5 +205,5 @@ void owned_keys_write_done(struct owned_write *write)
 
 void owned_keys_write_end(struct owned_keys *keys, struct owned_write *write)
 {
-    renumber_all(keys, write, ++keys->last_number, false);
+    set_generation_of_written(keys, write, ++keys->last_generation, false);
 }

@@ -2,8 +2,8 @@
  *
  * A value is cached only if this proxy has not written its key since it was read; no other proxy may write it.
  *  1. A write drops the values of its keys when it begins.
- *  2. A write gives its keys a new `changed` number when it begins and when it ends. A reader notes the number before
- *     its read. The value is cached only if the number is still the same, and no write to the key is in flight.
+ *  2. A write gives its keys a new `generation` when it begins and when it ends. A reader notes the generation before
+ *     its read. The value is cached only if the generation is still the same, and no write to the key is in flight.
  *  3. A value that is older than a change reported by the key's watch is not cached.
  * A failed write may still be applied, so its keys must be released: see leasing.h.
  *
@@ -33,15 +33,15 @@ struct owned_key {
     struct linmap_node node; /* owned_keys->map */
     struct list link;        /* owned_keys->by_use */
     uint64_t id;             /* unique; differs if the same key is removed and added again */
-    uint64_t changed;
+    uint64_t generation;     /* rule 2; also renewed by a change to any state but OWNED_HELD */
     enum owned_state state;
     /* HELD: the ownership key's create revision. ACQUIRING: the revision of its last known deletion. */
-    int64_t created;
-    mono_ns until;  /* for UNOWNED */
-    bool is_orphan; /* RELEASING: the ownership key must be deleted once more */
+    int64_t ownership_revision;
+    mono_ns until;          /* for UNOWNED */
+    bool must_delete_again; /* RELEASING: the ownership key must be deleted once more */
     bool has_value;
-    int64_t read_at; /* the value's revision */
-    int64_t heard;   /* revision of the last change that `watch` has reported */
+    int64_t value_revision;       /* the value's revision */
+    int64_t last_change_revision; /* revision of the last change that `watch` has reported */
     /* watches the key while it is HELD, from the first cached value on */
     struct client_watch *watch;
     struct buf key;
@@ -60,16 +60,16 @@ struct owned_write {
     struct list link;
     const struct owned_range *ranges; /* borrowed until owned_keys_write_end() */
     size_t count;
-    uint64_t began; /* the `changed` number that its keys got when it began */
+    uint64_t begin_generation; /* the generation that its keys got when it began */
 };
 
 struct owned_keys {
     uint64_t seed;
-    uint64_t last_number;
+    uint64_t last_generation; /* the counter from which IDs and generations are drawn */
     struct linmap map;
     struct list by_use; /* least recently used first */
-    struct list writes;
-    size_t bytes;
+    struct list writes; /* of struct owned_write, in flight */
+    size_t bytes;       /* of all keys and values */
 };
 
 void owned_keys_init(struct owned_keys *keys, uint64_t seed);
@@ -87,16 +87,16 @@ struct owned_key *owned_keys_oldest(const struct owned_keys *keys); /* or NULL *
 void owned_key_set(struct owned_keys *keys, struct owned_key *owned, enum owned_state state);
 /* Marks the key as the most recently used. */
 void owned_key_use(struct owned_keys *keys, struct owned_key *owned);
-/* Caches a value that was read at `revision`; `changed` is the value of owned->changed before the read. Returns
- * false if the value may be stale, or is too large. */
-bool owned_key_fill(struct owned_keys *keys, struct owned_key *owned, uint64_t changed,
+/* Caches a value that was read at `revision`; `generation` is the value of owned->generation before the read.
+ * Returns false if the value may be stale, or is too large. */
+bool owned_key_fill(struct owned_keys *keys, struct owned_key *owned, uint64_t generation,
                     int64_t revision, struct slice value);
 /* Records that any client has changed the key at `revision`, and drops an older value. */
-void owned_key_heard(struct owned_keys *keys, struct owned_key *owned, int64_t revision);
+void owned_key_note_change(struct owned_keys *keys, struct owned_key *owned, int64_t revision);
 
 void owned_keys_write_begin(struct owned_keys *keys, struct owned_write *write);
-/* Call write_done() when the write completes, and then write_end(). In between, the values that the write has
- * read back may be cached with `began` as their `changed`. */
+/* Call write_done() when the write completes, and then write_end(). In between, the values that the write has read
+ * back may be cached with the write's `begin_generation`. */
 void owned_keys_write_done(struct owned_write *write);
 void owned_keys_write_end(struct owned_keys *keys, struct owned_write *write);
 

@@ -7,7 +7,7 @@ static struct owned_key *held(struct owned_keys *keys, const char *key)
 {
     struct owned_key *owned = owned_keys_add(keys, slice_str(key));
     owned_key_set(keys, owned, OWNED_HELD);
-    assert_true(owned_key_fill(keys, owned, owned->changed, 1, SLICE("old")));
+    assert_true(owned_key_fill(keys, owned, owned->generation, 1, SLICE("old")));
     return owned;
 }
 
@@ -43,15 +43,15 @@ TEST(owned_keys, what_was_read_beside_a_write_is_not_kept)
     struct owned_write write = {.ranges = &range, .count = 1};
     owned_keys_init(&keys, 1);
     struct owned_key *owned = held(&keys, "a");
-    uint64_t before = owned->changed;
+    uint64_t before = owned->generation;
     owned_keys_write_begin(&keys, &write);
-    uint64_t during = owned->changed;
+    uint64_t during = owned->generation;
     assert_false(owned_key_fill(&keys, owned, before, 1, SLICE("old")));
     assert_false(owned_key_fill(&keys, owned, during, 1, SLICE("old or new")));
     end(&keys, &write);
     assert_false(owned_key_fill(&keys, owned, before, 1, SLICE("old")));
     assert_false(owned_key_fill(&keys, owned, during, 1, SLICE("old or new")));
-    assert_true(owned_key_fill(&keys, owned, owned->changed, 1, SLICE("new")));
+    assert_true(owned_key_fill(&keys, owned, owned->generation, 1, SLICE("new")));
     owned_keys_fini(&keys);
 }
 
@@ -64,7 +64,7 @@ TEST(owned_keys, a_write_leaves_its_value_unless_another_ran_beside_it)
     struct owned_key *owned = held(&keys, "a");
     owned_keys_write_begin(&keys, &writes[0]);
     owned_keys_write_done(&writes[0]);
-    assert_true(owned_key_fill(&keys, owned, writes[0].began, 1, SLICE("new")));
+    assert_true(owned_key_fill(&keys, owned, writes[0].begin_generation, 1, SLICE("new")));
     owned_keys_write_end(&keys, &writes[0]);
     assert_true(owned->has_value);
 
@@ -72,7 +72,8 @@ TEST(owned_keys, a_write_leaves_its_value_unless_another_ran_beside_it)
     owned_keys_write_begin(&keys, &writes[1]);
     for (int i = 0; i < 2; i++) {
         owned_keys_write_done(&writes[i]);
-        assert_false(owned_key_fill(&keys, owned, writes[i].began, 1, SLICE("one of two")));
+        assert_false(
+            owned_key_fill(&keys, owned, writes[i].begin_generation, 1, SLICE("one of two")));
         owned_keys_write_end(&keys, &writes[i]);
     }
     owned_keys_fini(&keys);
@@ -83,13 +84,13 @@ TEST(owned_keys, a_change_that_was_heard_of_ends_older_values)
     struct owned_keys keys;
     owned_keys_init(&keys, 1);
     struct owned_key *owned = held(&keys, "a");
-    owned_key_heard(&keys, owned, 1);
+    owned_key_note_change(&keys, owned, 1);
     assert_true(owned->has_value);
-    owned_key_heard(&keys, owned, 5);
+    owned_key_note_change(&keys, owned, 5);
     assert_false(owned->has_value);
-    assert_false(owned_key_fill(&keys, owned, owned->changed, 4, SLICE("old")));
-    assert_true(owned_key_fill(&keys, owned, owned->changed, 5, SLICE("new")));
-    owned_key_heard(&keys, owned, 4);
+    assert_false(owned_key_fill(&keys, owned, owned->generation, 4, SLICE("old")));
+    assert_true(owned_key_fill(&keys, owned, owned->generation, 5, SLICE("new")));
+    owned_key_note_change(&keys, owned, 4);
     assert_true(owned->has_value);
     owned_keys_fini(&keys);
 }
@@ -101,7 +102,7 @@ TEST(owned_keys, only_a_key_that_is_held_has_a_value)
     struct owned_key *owned = held(&keys, "a");
     owned_key_set(&keys, owned, OWNED_RELEASING);
     assert_false(owned->has_value);
-    assert_false(owned_key_fill(&keys, owned, owned->changed, 1, SLICE("x")));
+    assert_false(owned_key_fill(&keys, owned, owned->generation, 1, SLICE("x")));
     uint64_t id = owned->id;
     owned_keys_remove(&keys, owned);
     assert_null(owned_keys_find(&keys, SLICE("a")));
@@ -115,11 +116,12 @@ TEST(owned_keys, memory_has_a_limit)
     static uint8_t large[OWNED_VALUE_MAX + 1];
     owned_keys_init(&keys, 1);
     struct owned_key *first = held(&keys, "a");
-    assert_false(owned_key_fill(&keys, first, first->changed, 1, slice_of(large, sizeof(large))));
+    assert_false(
+        owned_key_fill(&keys, first, first->generation, 1, slice_of(large, sizeof(large))));
     for (char key[8] = "00000"; !owned_keys_is_full(&keys); snprintf(key, 8, "%zu", keys.bytes)) {
         struct owned_key *owned = held(&keys, key);
         assert_true(
-            owned_key_fill(&keys, owned, owned->changed, 1, slice_of(large, OWNED_VALUE_MAX)));
+            owned_key_fill(&keys, owned, owned->generation, 1, slice_of(large, OWNED_VALUE_MAX)));
     }
     assert_true(keys.bytes < OWNED_BYTES_MAX + OWNED_VALUE_MAX);
     owned_key_use(&keys, first);

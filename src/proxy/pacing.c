@@ -1,3 +1,11 @@
+/* Accounts for three resources, each summed over all responses:
+ *
+ *   whole_bytes   responses that the proxy buffers whole
+ *   window_bytes  the part of each HTTP/2 window that exceeds PACING_FREE_WINDOW
+ *   pinned_bytes  what paused responses occupy in the members' send queues
+ *
+ * When a resource runs out, abort_stalled() aborts the responses that hold some of it and whose clients have stopped
+ * reading. */
 #include "proxy/pacing.h"
 
 #include "base/mem.h"
@@ -24,10 +32,11 @@ struct pacing {
     uint64_t whole_bytes;
     uint64_t window_bytes;
     uint64_t pinned_bytes;
-    bool is_starved; /* A budget has run out since the last sweep. */
+    bool is_budget_exhausted; /* A budget has run out since the last sweep. */
     uint32_t size_hints[1 << SIZE_HINT_BITS];
 };
 
+/* Returns the part of the response's window that counts against WINDOW_BYTES_MAX. */
 static uint64_t window_cost(const struct pace *pace)
 {
     return pace->window > PACING_FREE_WINDOW ? pace->window - PACING_FREE_WINDOW : 0;
@@ -35,7 +44,7 @@ static uint64_t window_cost(const struct pace *pace)
 
 static void schedule_sweep(struct pacing *pacing)
 {
-    if ((pacing->is_starved || pacing->pinned_bytes > PINNED_BYTES_MAX) &&
+    if ((pacing->is_budget_exhausted || pacing->pinned_bytes > PINNED_BYTES_MAX) &&
         !timer_running(&pacing->sweep)) {
         timer_start(pacing->loop, &pacing->sweep, loop_now(pacing->loop) + SWEEP_NS);
     }
@@ -48,13 +57,14 @@ static void abort_stalled(struct timer *timer)
         struct pace *pace = CONTAINER_OF(link, struct pace, link);
         uint64_t stalled_ns = loop_now(pacing->loop) - pace->waiting_since;
         bool blocks_member = pacing->pinned_bytes > PINNED_BYTES_MAX && pace->pinned_bytes > 0;
-        bool starves_others = pacing->is_starved && pace->whole_bytes + window_cost(pace) > 0;
+        bool starves_others =
+            pacing->is_budget_exhausted && pace->whole_bytes + window_cost(pace) > 0;
         if ((blocks_member && stalled_ns >= PINNED_STALL_NS) ||
             (starves_others && stalled_ns >= BUDGET_STALL_NS)) {
             pace->abort(pace);
         }
     }
-    pacing->is_starved = false;
+    pacing->is_budget_exhausted = false;
     schedule_sweep(pacing);
 }
 
@@ -69,6 +79,7 @@ struct pacing *pacing_new(struct loop *loop)
 
 uint32_t *pacing_size_hint(struct pacing *pacing, uint64_t key)
 {
+    /* Fibonacci hashing: the top bits of the product select the slot. */
     return &pacing->size_hints[key * 0x9e3779b97f4a7c15U >> (64 - SIZE_HINT_BITS)];
 }
 
@@ -92,7 +103,7 @@ bool pace_reserve_whole(struct pace *pace, uint64_t len)
     pacing->whole_bytes -= pace->whole_bytes;
     pace->whole_bytes = 0;
     if (pacing->whole_bytes + len > WHOLE_BYTES_MAX) {
-        pacing->is_starved |= len <= WHOLE_BYTES_MAX;
+        pacing->is_budget_exhausted |= len <= WHOLE_BYTES_MAX; /* unless it could never fit */
         schedule_sweep(pacing);
         return false;
     }
@@ -108,8 +119,9 @@ bool pace_widen(struct pace *pace, uint64_t wanted)
     uint64_t others = pacing->window_bytes - window_cost(pace);
     uint64_t limit = PACING_FREE_WINDOW + (WINDOW_BYTES_MAX - others) * 2 / 3;
     uint64_t window = MIN(wanted, limit);
+    /* The budget counts as exhausted only if other responses hold more than three quarters of it. */
     if (wanted > limit && others > WINDOW_BYTES_MAX / 4 * 3) {
-        pacing->is_starved = true;
+        pacing->is_budget_exhausted = true;
         schedule_sweep(pacing);
     }
     if (window <= pace->window) {
@@ -120,10 +132,10 @@ bool pace_widen(struct pace *pace, uint64_t wanted)
     return true;
 }
 
-bool pace_follow(struct pace *pace, uint64_t read_bytes, uint64_t len)
+bool pace_widen_for_reader(struct pace *pace, uint64_t read_bytes, uint64_t len)
 {
     uint64_t wanted = read_bytes * WINDOW_GROWTH;
-    /* Each change costs a frame, so small ones are skipped. */
+    /* Skip an increase of less than 25%, because each change costs a frame. */
     return wanted >= (uint64_t)pace->window / 4 * 5 && pace_widen(pace, MIN(wanted, len));
 }
 

@@ -28,13 +28,14 @@ struct pace {
     void (*abort)(struct pace *pace);
     struct list link; /* pacing->waiting */
     mono_ns waiting_since;
-    uint32_t window;
-    uint64_t whole_bytes;
-    uint64_t pinned_bytes;
+    uint32_t window;       /* the HTTP/2 window that the member may use, in bytes */
+    uint64_t whole_bytes;  /* reserved by pace_reserve_whole() */
+    uint64_t pinned_bytes; /* as given to pace_wait() */
 };
 
 struct pacing *pacing_new(struct loop *loop);
-/* Returns the place for the size of the last large response with this key. Keys may collide. */
+/* Returns the slot in which the caller remembers the size of the last large response with this key. Keys may
+ * collide. */
 uint32_t *pacing_size_hint(struct pacing *pacing, uint64_t key);
 
 void pace_init(struct pace *pace, struct pacing *pacing, void (*abort)(struct pace *pace));
@@ -44,10 +45,12 @@ void pace_fini(struct pace *pace);
 bool pace_reserve_whole(struct pace *pace, uint64_t len);
 /* Grows pace->window towards `wanted`, and returns whether it has changed. */
 bool pace_widen(struct pace *pace, uint64_t wanted);
-/* The same for a client that has read `read_bytes` of a response of `len` bytes. */
-bool pace_follow(struct pace *pace, uint64_t read_bytes, uint64_t len);
+/* Widens the window in proportion to the `read_bytes` that the client has read, up to the response's `len`. Returns
+ * whether it has changed. */
+bool pace_widen_for_reader(struct pace *pace, uint64_t read_bytes, uint64_t len);
 /* From now on the response waits for its client, and keeps `pinned_bytes` queued at the member. */
 void pace_wait(struct pace *pace, uint64_t pinned_bytes);
+/* Undoes pace_wait(): the response no longer waits for its client. */
 void pace_resume(struct pace *pace);
 
 #endif

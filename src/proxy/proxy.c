@@ -1,3 +1,5 @@
+/* The command table and main function of `etcd gateway` and `etcd grpc-proxy`, and the sandbox setup that they
+ * share. */
 #include "proxy/proxy.h"
 
 #include "base/text/redact.h"
@@ -97,6 +99,7 @@ FALLIBLE proxy__enter_sandbox(struct proxy *proxy, struct sandbox **sandbox, str
     enum err err = sandbox_enter(*sandbox, &proxy->log, why);
     sandbox_free(sandbox);
     TRY(err);
+    /* The writer thread starts only now, inside the sandbox. */
     posix_log_queue_start(proxy->log_queue);
     return ERR_OK;
 }
@@ -113,6 +116,7 @@ int proxy_main(int argc, const char *const *argv)
         .sink_count = 1,
     };
     static struct log queue_log; /* static: a blocked writer thread outlives this function */
+    /* Log lines go through a queue with a writer thread, so that a blocked stderr does not block the proxy. */
     struct log_queue *queue = posix_log_queue_open(&options, &queue_log);
     struct proxy proxy = {
         .argv = argv,
@@ -133,6 +137,7 @@ int proxy_main(int argc, const char *const *argv)
         .is_output_terminal = posix_tty_rows() > 0,
     };
     int code = command_execute(&program, argv + 1, (size_t)argc - 1);
+    /* Free the log only if the writer thread has finished with it. */
     if (posix_log_queue_close(&queue)) {
         log_core_free(&proxy.log_core);
     }

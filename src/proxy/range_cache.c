@@ -1,3 +1,6 @@
+/* Entries are keyed by the encoded RangeRequest. A miss adds an entry without a response, and gives the reader that
+ * entry's unique number (its ticket). The response is stored only if an entry with this ticket still exists. A write
+ * drops the entries that it overlaps, so a read that raced with it is never cached. */
 #include "proxy/range_cache.h"
 
 #include "base/coll.h"
@@ -10,9 +13,9 @@ struct entry {
     struct linmap_node node; /* cache->entries */
     struct list link;        /* cache->by_age, the oldest first */
     uint64_t ticket;
-    mono_ns until;
+    mono_ns expires_at;
     struct buf request;
-    struct buf from;
+    struct buf from; /* `from` and `end`: the key range that the request reads */
     struct buf end;
     struct buf reply;
 };
@@ -44,14 +47,14 @@ static bool is_request(const struct linmap_node *node, const void *key)
     return slice_eq(request_of(node), *(const struct slice *)key);
 }
 
-static struct entry *find(const struct range_cache *cache, struct slice request)
+static struct entry *find_entry(const struct range_cache *cache, struct slice request)
 {
     struct linmap_node *node =
         linmap_find(&cache->entries, hash64(cache->seed, request), is_request, &request);
     return node == NULL ? NULL : CONTAINER_OF(node, struct entry, node);
 }
 
-static void drop(struct range_cache *cache, struct entry *entry)
+static void drop_entry(struct range_cache *cache, struct entry *entry)
 {
     linmap_remove(&cache->entries, &entry->node);
     list_del(&entry->link);
@@ -64,13 +67,13 @@ static void drop(struct range_cache *cache, struct entry *entry)
     metric_set(cache->keys, (double)cache->entries.count);
 }
 
-static struct entry *oldest(const struct range_cache *cache)
+static struct entry *oldest_entry(const struct range_cache *cache)
 {
     return list_empty(&cache->by_age) ? NULL : CONTAINER_OF(cache->by_age.next, struct entry, link);
 }
 
-static uint64_t add(struct range_cache *cache, struct slice request, struct slice from,
-                    struct slice end)
+static uint64_t add_pending_entry(struct range_cache *cache, struct slice request,
+                                  struct slice from, struct slice end)
 {
     struct entry *entry = NEW(struct entry);
     buf_append_slice(&entry->request, request);
@@ -78,7 +81,7 @@ static uint64_t add(struct range_cache *cache, struct slice request, struct slic
     buf_append_slice(&entry->end, end);
     cache->bytes += request.len + from.len + end.len;
     entry->ticket = ++cache->last_ticket;
-    entry->until = loop_now(cache->loop) + RANGE_CACHE_NS;
+    entry->expires_at = loop_now(cache->loop) + RANGE_CACHE_NS;
     linmap_insert(&cache->entries, &entry->node);
     list_add_tail(&cache->by_age, &entry->link);
     metric_set(cache->keys, (double)cache->entries.count);
@@ -89,29 +92,31 @@ bool range_cache_find(struct range_cache *cache, struct slice request, struct sl
                       struct slice end, struct slice *reply_out, uint64_t *ticket_out)
 {
     mono_ns now = loop_now(cache->loop);
-    struct entry *first = oldest(cache);
+    /* Evict expired entries, and the oldest ones while the cache is full. */
+    struct entry *first = oldest_entry(cache);
     while (first != NULL &&
-           (first->until <= now || cache->entries.count >= RANGE_CACHE_ENTRIES_MAX ||
+           (first->expires_at <= now || cache->entries.count >= RANGE_CACHE_ENTRIES_MAX ||
             cache->bytes > RANGE_CACHE_BYTES_MAX)) {
-        drop(cache, first);
-        first = oldest(cache);
+        drop_entry(cache, first);
+        first = oldest_entry(cache);
     }
-    struct entry *entry = find(cache, request);
+    struct entry *entry = find_entry(cache, request);
     if (entry != NULL && entry->reply.len > 0) {
         metric_add(cache->hits, 1);
         *reply_out = buf_slice(&entry->reply);
         return true;
     }
     metric_add(cache->misses, 1);
-    *ticket_out =
-        entry != NULL ? 0 : add(cache, request, from, end); /* 0: an earlier read fills it */
+    *ticket_out = entry != NULL ? 0
+                                : add_pending_entry(cache, request, from,
+                                                    end); /* 0: an earlier read fills it */
     return false;
 }
 
 void range_cache_fill(struct range_cache *cache, struct slice request, uint64_t ticket,
                       struct slice reply)
 {
-    struct entry *entry = ticket == 0 ? NULL : find(cache, request);
+    struct entry *entry = ticket == 0 ? NULL : find_entry(cache, request);
     if (entry != NULL && entry->ticket == ticket && reply.len <= RANGE_CACHE_REPLY_MAX &&
         cache->bytes <= RANGE_CACHE_BYTES_MAX) {
         cache->bytes += reply.len;
@@ -131,11 +136,12 @@ void range_cache_forget(struct range_cache *cache, struct slice from, struct sli
 {
     LIST_FOR_EACH (&cache->by_age, link) {
         struct entry *entry = CONTAINER_OF(link, struct entry, link);
-        struct slice first = buf_slice(&entry->from);
-        bool is_before = slice_cmp(from, first) < 0;
-        if (is_before ? extends_past(from, end, first)
-                      : extends_past(first, buf_slice(&entry->end), from)) {
-            drop(cache, entry);
+        struct slice entry_from = buf_slice(&entry->from);
+        /* Two ranges overlap if the one that starts first extends past the start of the other. */
+        bool write_starts_first = slice_cmp(from, entry_from) < 0;
+        if (write_starts_first ? extends_past(from, end, entry_from)
+                               : extends_past(entry_from, buf_slice(&entry->end), from)) {
+            drop_entry(cache, entry);
         }
     }
 }
@@ -143,7 +149,7 @@ void range_cache_forget(struct range_cache *cache, struct slice from, struct sli
 void range_cache_forget_all(struct range_cache *cache)
 {
     while (!list_empty(&cache->by_age)) {
-        drop(cache, oldest(cache));
+        drop_entry(cache, oldest_entry(cache));
     }
 }
 

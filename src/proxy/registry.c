@@ -15,13 +15,14 @@
 
 /* The pause before a new session, after a failure that client/recovery.h does not retry. */
 #define RETRY_NS NS_PER_SEC
-#define LIST_NS (2 * NS_PER_SEC)
+#define LIST_TIMEOUT_NS (2 * NS_PER_SEC)
 
 struct registry {
     struct grpc_proxy *proxy;
     const char *address; /* --advertise-client-url */
-    const char *prefix;  /* --resolver-prefix; "" */
-    struct client_keeper *keeper;
+    /* --resolver-prefix; "": the proxy does not register, and lists only itself */
+    const char *prefix;
+    struct client_keeper *keeper; /* keeps the session's lease alive */
     struct client_session *session;
     struct client_rpc *put; /* NULL: none is in flight. */
     struct timer timer;     /* until the next try */
@@ -29,7 +30,8 @@ struct registry {
 
 /* ---- registration ----------------------------------------------------------------------------- */
 
-static struct slice name_json(const struct registry *registry, struct arena *arena)
+/* Returns {"name":"HOST"}, which the registration holds as a string in "Metadata". */
+static struct slice metadata_json(const struct registry *registry, struct arena *arena)
 {
     struct buf json = {0};
     buf_append_str(&json, "{\"name\":");
@@ -40,7 +42,7 @@ static struct slice name_json(const struct registry *registry, struct arena *are
     return copy;
 }
 
-static void retry(struct registry *registry, const char *error)
+static void restart_registration(struct registry *registry, const char *error)
 {
     struct loop *loop = registry->proxy->loop;
     LOG_WARN(registry->proxy->log, "failed to register this proxy; retrying",
@@ -55,7 +57,7 @@ static void on_registered(void *ctx, const struct client_result *result, void *)
     struct registry *registry = ctx;
     registry->put = NULL;
     if (result->status != GRPC_OK) {
-        retry(registry, result->error);
+        restart_registration(registry, result->error);
         return;
     }
     LOG_INFO(registry->proxy->log, "registered session with lease",
@@ -63,7 +65,8 @@ static void on_registered(void *ctx, const struct client_result *result, void *)
              log_i64("lease-ttl", pflag_i64(registry->proxy->flags, "resolver-ttl")));
 }
 
-/* A repetition writes the same value with the same lease, so the put is idempotent. */
+/* Sends the put inside a transaction that is retried across outages. That is safe: a repetition writes the same
+ * value with the same lease. */
 static void start_put(struct registry *registry, Etcdserverpb__PutRequest *put)
 {
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -78,7 +81,8 @@ static void start_put(struct registry *registry, Etcdserverpb__PutRequest *put)
     client_rpc_persist(registry->put, true);
 }
 
-static void on_session(struct client_session *session, const char *error, void *ctx)
+/* Writes this proxy's key with the lease of the new session. */
+static void on_session_ready(struct client_session *session, const char *error, void *ctx)
 {
     struct registry *registry = ctx;
     struct grpc_proxy *proxy = registry->proxy;
@@ -87,14 +91,14 @@ static void on_session(struct client_session *session, const char *error, void *
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     ProtobufCBinaryData none = {0};
     if (error[0] != 0) {
-        retry(registry, error);
+        restart_registration(registry, error);
         return;
     }
     arena_init(&arena);
     buf_append_str(&value, "{\"Op\":0,\"Addr\":");
     json_append_string(&value, slice_str(registry->address));
     buf_append_str(&value, ",\"Metadata\":");
-    json_append_string(&value, name_json(registry, &arena));
+    json_append_string(&value, metadata_json(registry, &arena));
     buf_append_str(&value, "}");
     put.key =
         pb_binary(slice_str(arena_printf(&arena, "%s/%s", registry->prefix, registry->address)));
@@ -106,9 +110,9 @@ static void on_session(struct client_session *session, const char *error, void *
     arena_fini(&arena);
 }
 
-static void on_lost(struct client_session *, const char *error, void *ctx)
+static void on_session_lost(struct client_session *, const char *error, void *ctx)
 {
-    retry(ctx, error);
+    restart_registration(ctx, error);
 }
 
 static void open_session(struct timer *timer)
@@ -118,8 +122,8 @@ static void open_session(struct timer *timer)
         .client = registry->proxy->client,
         .keeper = registry->keeper,
         .ttl_s = pflag_i64(registry->proxy->flags, "resolver-ttl"),
-        .ready = on_session,
-        .lost = on_lost,
+        .ready = on_session_ready,
+        .lost = on_session_lost,
         .ctx = registry,
     };
     registry->session = client_session_open(&options);
@@ -142,51 +146,55 @@ struct registry *registry_new(struct grpc_proxy *proxy)
 /* ---- MemberList -------------------------------------------------------------------------------- */
 
 /* A MemberList call in flight. It lives in the call's arena. */
-struct listing {
+struct list_call {
     struct client_call upstream;
     struct grpc_call *call;
     struct grpc_metadata metadata[CLIENT_METADATA_OWN_MAX];
 };
 
-static const char *text_of(struct arena *arena, struct json_reader *reader)
+static const char *read_string(struct arena *arena, struct json_reader *reader)
 {
     struct slice text = json_reader_string(reader);
     return arena_strndup(arena, (const char *)text.data, text.len);
 }
 
 /* Parses {"Addr":"…","Metadata":"{\"name\":\"…\"}"} as a member without an ID. Returns false if it is malformed. */
-static bool read_member(struct arena *arena, struct slice json, Etcdserverpb__Member *out)
+static bool parse_registration(struct arena *arena, struct slice json, Etcdserverpb__Member *out)
 {
-    static const char *const wanted[] = {"Addr", "Metadata"};
+    static const char *const field_names[] = {"Addr", "Metadata"};
+    /* the values of those two fields, with their defaults */
     const char *values[2] = {"", "{}"};
     struct json_reader reader;
     struct slice name;
     json_reader_init(&reader, json);
     json_reader_open(&reader, '{');
     while (json_reader_member(&reader, &name)) {
-        size_t at = slice_eq_str(name, wanted[0]) ? 0 : slice_eq_str(name, wanted[1]) ? 1 : 2;
-        if (at < 2 && json_reader_peek(&reader) == '"') {
-            values[at] = text_of(arena, &reader);
+        size_t index = slice_eq_str(name, field_names[0])   ? 0
+                       : slice_eq_str(name, field_names[1]) ? 1
+                                                            : 2;
+        if (index < 2 && json_reader_peek(&reader) == '"') {
+            values[index] = read_string(arena, &reader);
         } else {
             json_reader_skip(&reader);
         }
     }
-    bool is_good = json_reader_finish(&reader, NULL) == ERR_OK;
+    bool is_valid = json_reader_finish(&reader, NULL) == ERR_OK;
     json_reader_fini(&reader);
+    /* "Metadata" is a string that contains another JSON object, with the name. */
     json_reader_init(&reader, slice_str(values[1]));
     json_reader_open(&reader, '{');
     while (json_reader_member(&reader, &name)) {
         if (slice_eq_str(name, "name")) {
-            out->name = (char *)(uintptr_t)text_of(arena, &reader);
+            out->name = (char *)(uintptr_t)read_string(arena, &reader);
         } else {
             json_reader_skip(&reader);
         }
     }
-    is_good = json_reader_finish(&reader, NULL) == ERR_OK && is_good;
+    is_valid = json_reader_finish(&reader, NULL) == ERR_OK && is_valid;
     json_reader_fini(&reader);
     out->clienturls = arena_dup(arena, &values[0], sizeof(values[0]));
     out->n_clienturls = 1;
-    return is_good;
+    return is_valid;
 }
 
 static Etcdserverpb__Member *member_new(struct arena *arena)
@@ -204,7 +212,7 @@ static void respond_with_proxies(struct grpc_call *call, const Etcdserverpb__Ran
     list.members = arena_alloc(arena, (count + 1) * sizeof(*list.members));
     for (size_t i = 0; i < count; i++) {
         Etcdserverpb__Member *member = member_new(arena);
-        if (read_member(arena, pb_bytes(range->kvs[i]->value), member)) {
+        if (parse_registration(arena, pb_bytes(range->kvs[i]->value), member)) {
             list.members[list.n_members++] = member;
         }
     }
@@ -222,7 +230,7 @@ static void respond_with_proxies(struct grpc_call *call, const Etcdserverpb__Ran
 static void on_range(struct client_call *upstream, const struct client_result *result,
                      struct slice reply)
 {
-    struct grpc_call *call = ((struct listing *)upstream->ctx)->call;
+    struct grpc_call *call = ((struct list_call *)upstream->ctx)->call;
     Etcdserverpb__RangeResponse *range = NULL;
     if (result->status == GRPC_OK &&
         pb_decode_limits(grpc_call_arena(call), &etcdserverpb__range_response__descriptor, reply,
@@ -248,25 +256,25 @@ static void list_message(struct grpc_call *call, struct slice)
     range.range_end = pb_binary(client_prefix_end(arena, key));
     range.serializable = true;
     rewrite_range(arena, proxy->rewriting.prefix, &range.key, &range.range_end);
-    struct listing *listing = ARENA_NEW(arena, struct listing);
-    listing->call = call;
-    listing->upstream = (struct client_call){
+    struct list_call *list_call = ARENA_NEW(arena, struct list_call);
+    list_call->call = call;
+    list_call->upstream = (struct client_call){
         CLIENT_CALL_OF(METHOD_RANGE),
         .request = pb_encode_arena(&range, arena),
         /* after a timeout, the proxy lists only itself */
-        .deadline = loop_now(proxy->loop) + LIST_NS,
-        .metadata = listing->metadata,
-        .metadata_count = proxy__metadata(call, listing->metadata),
+        .deadline = loop_now(proxy->loop) + LIST_TIMEOUT_NS,
+        .metadata = list_call->metadata,
+        .metadata_count = proxy__metadata(call, list_call->metadata),
         .done = on_range,
-        .ctx = listing,
+        .ctx = list_call,
     };
-    grpc_call_set_data(call, listing);
-    client_call_start(proxy->client, &listing->upstream);
+    grpc_call_set_data(call, list_call);
+    client_call_start(proxy->client, &list_call->upstream);
 }
 
 static void list_cancel(struct grpc_call *call, enum grpc_status)
 {
-    client_call_abort(&((struct listing *)grpc_call_data(call))->upstream);
+    client_call_abort(&((struct list_call *)grpc_call_data(call))->upstream);
 }
 
 const struct grpc_handler proxy__member_list_handler = {

@@ -3,7 +3,11 @@
  * the one in flight, because a client counts the TTL from its own request.
  *
  * Each token has its own stream, so that the cluster sees who renews. A failed stream is reopened as
- * client/recovery.h specifies, and requests without a response are resent, since renewing twice is harmless. */
+ * client/recovery.h specifies, and requests without a response are resent, since renewing twice is harmless.
+ *
+ *   renewal_client  one client's stream. It has a waiter for each of its pending requests.
+ *   renewal         one request in flight to the cluster, for one lease. Its response goes to all its waiters.
+ *   renewal_stream  the stream to the cluster that carries the renewals of all clients with the same token. */
 #include "proxy/grpc_proxy.h"
 
 #include "base/mem.h"
@@ -26,7 +30,7 @@
 struct renewals {
     struct grpc_proxy *proxy;
     struct list streams;
-    struct task sweep; /* closes the streams without clients */
+    struct task close_unused_streams; /* closes the streams without clients */
 };
 
 /* A stream of renewals to the cluster, with one token. */
@@ -38,11 +42,11 @@ struct renewal_stream {
     struct grpc_metadata token_metadata;
     struct list clients;
     struct list renewals_sent; /* the oldest first */
-    struct map leases;
-    struct timer timer; /* reopens the stream, or detects that it is silent */
+    struct map leases;         /* lease ID -> struct renewal */
+    struct timer timer;        /* reopens the stream, or detects that it is silent */
     struct arena arena;
-    struct client_recovery recovery;
-    bool is_established;
+    struct client_recovery recovery; /* counts failures since the last response */
+    bool is_established;             /* The cluster has responded at least once. */
 };
 
 /* The renewal of one lease, from the request to the response. */
@@ -50,24 +54,27 @@ struct renewal {
     struct list link;
     struct map_node node;
     int64_t lease;
-    struct list waiting;
-    struct list late; /* These waiters came after the request was sent. */
+    struct list waiting; /* the waiters that get the response to the request in flight */
+    /* waiters that came after the request was sent, and need the next one */
+    struct list next_waiters;
 };
 
 struct renewal_client {
     struct list link;
     struct renewal_stream *stream;
     struct grpc_call *call;
+    /* ends the stream if it requires a leader and there is none */
     struct leader_dependent leader;
     struct list waiting;
     size_t waiting_count;
+    /* The client sends no more; its stream ends after the last response. */
     bool is_half_closed;
     bool is_paused;
 };
 
 /* One request of a client. */
 struct waiter {
-    struct list link;        /* renewal->waiting or renewal->late */
+    struct list link;        /* renewal->waiting or renewal->next_waiters */
     struct list client_link; /* client->waiting */
     struct renewal_client *client;
 };
@@ -82,7 +89,7 @@ static bool lease_eq(const struct map_node *node, const void *key)
     return CONTAINER_OF_CONST(node, struct renewal, node)->lease == *(const int64_t *)key;
 }
 
-static struct renewal *find(const struct renewal_stream *stream, int64_t lease)
+static struct renewal *find_renewal(const struct renewal_stream *stream, int64_t lease)
 {
     struct map_node *node = map_find(&stream->leases, lease_hash(lease), lease_eq, &lease);
     return node == NULL ? NULL : CONTAINER_OF(node, struct renewal, node);
@@ -108,16 +115,17 @@ static void send_request(struct renewal_stream *stream, int64_t lease)
     buf_fini(&message);
 }
 
-static void watch_silence(struct renewal_stream *stream)
+static void restart_silence_timer(struct renewal_stream *stream)
 {
     struct loop *loop = stream->renewals->proxy->loop;
     timer_start(loop, &stream->timer, loop_now(loop) + SILENCE_NS);
 }
 
-/* Prepares a renewal to be sent again. If no client waits for it, frees it and returns false. */
-static bool renewal_restart(struct renewal_stream *stream, struct renewal *renewal)
+/* Moves the next waiters to `waiting`, before the renewal is sent again. If no client waits for it, frees it and
+ * returns false. */
+static bool renewal_restart_or_free(struct renewal_stream *stream, struct renewal *renewal)
 {
-    list_splice(&renewal->waiting, &renewal->late);
+    list_splice(&renewal->waiting, &renewal->next_waiters);
     if (!list_empty(&renewal->waiting)) {
         return true;
     }
@@ -127,10 +135,11 @@ static bool renewal_restart(struct renewal_stream *stream, struct renewal *renew
     return false;
 }
 
+/* Opens the stream to the cluster and sends all renewals that still have waiters, unless there are none. */
 static void open_stream(struct renewal_stream *stream)
 {
     LIST_FOR_EACH (&stream->renewals_sent, node) {
-        renewal_restart(stream, CONTAINER_OF(node, struct renewal, link));
+        renewal_restart_or_free(stream, CONTAINER_OF(node, struct renewal, link));
     }
     if (list_empty(&stream->renewals_sent)) {
         return;
@@ -139,14 +148,16 @@ static void open_stream(struct renewal_stream *stream)
     LIST_FOR_EACH (&stream->renewals_sent, node) {
         send_request(stream, CONTAINER_OF(node, struct renewal, link)->lease);
     }
-    watch_silence(stream);
+    restart_silence_timer(stream);
 }
 
+/* Reopens the stream: after the backoff if it is closed, or after SILENCE_NS if it is open with renewals in flight
+ * and another member may be available. */
 static void on_timer(struct timer *timer)
 {
     struct renewal_stream *stream = CONTAINER_OF(timer, struct renewal_stream, timer);
     if (client_stream_is_open(&stream->upstream)) {
-        if (list_empty(&stream->renewals_sent) || !stream->renewals->proxy->has_several) {
+        if (list_empty(&stream->renewals_sent) || !stream->renewals->proxy->can_fail_over) {
             return;
         }
         client_stream_cancel(&stream->upstream);
@@ -154,10 +165,11 @@ static void on_timer(struct timer *timer)
     open_stream(stream);
 }
 
-static void renew(struct renewal_client *client, int64_t lease)
+/* Registers a client's request, and sends a renewal unless one for this lease is already pending. */
+static void add_waiter(struct renewal_client *client, int64_t lease)
 {
     struct renewal_stream *stream = client->stream;
-    struct renewal *renewal = find(stream, lease);
+    struct renewal *renewal = find_renewal(stream, lease);
     struct waiter *waiter = NEW(struct waiter);
     bool is_new = renewal == NULL;
     if (is_new) {
@@ -165,29 +177,29 @@ static void renew(struct renewal_client *client, int64_t lease)
         renewal->lease = lease;
         list_init(&renewal->link);
         list_init(&renewal->waiting);
-        list_init(&renewal->late);
+        list_init(&renewal->next_waiters);
         map_insert(&stream->leases, &renewal->node, lease_hash(lease));
         list_add_tail(&stream->renewals_sent, &renewal->link);
     }
     waiter->client = client;
     list_init(&waiter->link);
     list_init(&waiter->client_link);
-    list_add_tail(is_new ? &renewal->waiting : &renewal->late, &waiter->link);
+    list_add_tail(is_new ? &renewal->waiting : &renewal->next_waiters, &waiter->link);
     list_add_tail(&client->waiting, &waiter->client_link);
     client->waiting_count++;
     if (is_new && client_stream_is_open(&stream->upstream)) {
         send_request(stream, lease);
-        if (stream->renewals_sent.next == &renewal->link) {
-            watch_silence(stream);
+        if (stream->renewals_sent.next == &renewal->link) { /* the only renewal in flight */
+            restart_silence_timer(stream);
         }
-    } else if (is_new && !timer_running(&stream->timer)) {
+    } else if (is_new && !timer_running(&stream->timer)) { /* no backoff is in progress */
         open_stream(stream);
     }
 }
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
-static void client_forget(struct renewal_client *client)
+static void renewal_client_free(struct renewal_client *client)
 {
     struct renewals *renewals = client->stream->renewals;
     LIST_FOR_EACH (&client->waiting, node) {
@@ -196,7 +208,7 @@ static void client_forget(struct renewal_client *client)
     leader_dependent_fini(&client->leader);
     list_del(&client->link);
     mem_free(client);
-    loop_task_add(renewals->proxy->loop, LOOP_CLOSE, &renewals->sweep);
+    loop_task_add(renewals->proxy->loop, LOOP_CLOSE, &renewals->close_unused_streams);
 }
 
 /* Pauses a client's input while it has too many pending renewals or unread responses. Call this last: resuming
@@ -214,14 +226,14 @@ static void update_pause(struct renewal_client *client)
 static void client_end(struct renewal_client *client, uint32_t status, const char *message)
 {
     struct grpc_call *call = client->call;
-    client_forget(client);
+    renewal_client_free(client);
     proxy__finish(call, status, message);
 }
 
 /* ---- from the cluster ------------------------------------------------------------------------ */
 
-/* A member responds in order, so the lease that it has denied is the oldest without a response. */
-static void end_denied(struct renewal_stream *stream, const struct client_result *result)
+/* Ends the clients that wait for the oldest renewal. A member responds in order, so that is the one it has denied. */
+static void end_denied_clients(struct renewal_stream *stream, const struct client_result *result)
 {
     struct renewal *renewal = CONTAINER_OF(stream->renewals_sent.next, struct renewal, link);
     while (!list_empty(&renewal->waiting)) {
@@ -230,13 +242,16 @@ static void end_denied(struct renewal_stream *stream, const struct client_result
     }
 }
 
+/* Handles the end of the stream to the cluster. A denied renewal ends only its own clients, and a transient failure
+ * none. Any other failure ends all, including a rejected token, which the proxy cannot replace. The timer then
+ * reopens the stream for the remaining waiters. */
 static void on_end(struct client_stream *upstream, const struct client_result *result)
 {
     struct renewal_stream *stream = upstream->ctx;
     struct grpc_proxy *proxy = stream->renewals->proxy;
     uint64_t pause_ns = 0;
     if (result->status == GRPC_PERMISSION_DENIED && !list_empty(&stream->renewals_sent)) {
-        end_denied(stream, result);
+        end_denied_clients(stream, result);
     } else if (result->failure != CLIENT_FAILURE_TOKEN && /* Only the clients can log in. */
                client_recovery_count_failure(&stream->recovery, result->failure,
                                              stream->is_established)) {
@@ -250,13 +265,14 @@ static void on_end(struct client_stream *upstream, const struct client_result *r
     timer_start(proxy->loop, &stream->timer, loop_now(proxy->loop) + pause_ns);
 }
 
+/* Sends the cluster's response to the renewal's waiters, and renews again for those that came too late for it. */
 static void respond_to_waiters(struct renewal_stream *stream, struct renewal *renewal,
                                struct slice message)
 {
     struct list served;
     list_init(&served);
     list_splice(&served, &renewal->waiting);
-    if (renewal_restart(stream, renewal)) {
+    if (renewal_restart_or_free(stream, renewal)) {
         list_del(&renewal->link);
         list_add_tail(&stream->renewals_sent, &renewal->link);
         send_request(stream, renewal->lease);
@@ -286,12 +302,12 @@ static void on_message(struct client_stream *upstream, struct slice message)
     stream->is_established = true;
     if (pb_decode_limits(&stream->arena, &etcdserverpb__lease_keep_alive_response__descriptor,
                          message, PB_LIMITS_NONE, &response, NULL) == ERR_OK) {
-        renewal = find(stream, response->id);
+        renewal = find_renewal(stream, response->id);
     }
     if (renewal != NULL) {
         respond_to_waiters(stream, renewal, message);
     }
-    watch_silence(stream);
+    restart_silence_timer(stream);
     arena_reset(&stream->arena);
 }
 
@@ -300,7 +316,7 @@ static const struct client_stream_handler upstream_events = {
     .end = on_end,
 };
 
-static struct renewal_stream *stream_get(struct renewals *renewals, struct slice token)
+static struct renewal_stream *stream_find_or_create(struct renewals *renewals, struct slice token)
 {
     LIST_FOR_EACH (&renewals->streams, node) {
         struct renewal_stream *stream = CONTAINER_OF(node, struct renewal_stream, link);
@@ -316,7 +332,7 @@ static struct renewal_stream *stream_get(struct renewals *renewals, struct slice
         .path = method_path(METHOD_LEASE_KEEP_ALIVE),
         .handler = &upstream_events,
         .deadline = UINT64_MAX,
-        .requires_leader = renewals->proxy->has_several,
+        .requires_leader = renewals->proxy->can_fail_over,
         .is_reopened = true,
         .metadata = &stream->token_metadata,
         .metadata_count = token.len > 0,
@@ -345,9 +361,9 @@ static void stream_free(struct renewal_stream *stream)
     mem_free(stream);
 }
 
-static void sweep(struct task *task)
+static void close_unused_streams(struct task *task)
 {
-    struct renewals *renewals = CONTAINER_OF(task, struct renewals, sweep);
+    struct renewals *renewals = CONTAINER_OF(task, struct renewals, close_unused_streams);
     LIST_FOR_EACH (&renewals->streams, node) {
         struct renewal_stream *stream = CONTAINER_OF(node, struct renewal_stream, link);
         if (list_empty(&stream->clients)) {
@@ -361,7 +377,7 @@ struct renewals *renewals_new(struct grpc_proxy *proxy)
     struct renewals *renewals = NEW(struct renewals);
     renewals->proxy = proxy;
     list_init(&renewals->streams);
-    task_init(&renewals->sweep, sweep);
+    task_init(&renewals->close_unused_streams, close_unused_streams);
     return renewals;
 }
 
@@ -379,7 +395,7 @@ static void call_start(struct grpc_call *call)
     proxy__started(call);
     grpc_call_urgency(call, URGENCY);
     client->call = call;
-    client->stream = stream_get(proxy__of(call)->renewals, grpc_call_token(call));
+    client->stream = stream_find_or_create(proxy__of(call)->renewals, grpc_call_token(call));
     list_init(&client->waiting);
     list_add_tail(&client->stream->clients, &client->link);
     grpc_call_set_data(call, client);
@@ -399,7 +415,7 @@ static void call_message(struct grpc_call *call, struct slice bytes)
             arena_printf(grpc_call_arena(call), "grpc: error unmarshalling request: %s", why.text));
         return;
     }
-    renew(client, request->id);
+    add_waiter(client, request->id);
     arena_reset(&client->stream->arena);
     update_pause(client);
 }

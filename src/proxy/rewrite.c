@@ -7,7 +7,8 @@
 #include "codec/proto/pbwire.h"
 #include "rpc.pb-c.h"
 
-static ProtobufCBinaryData joined(struct arena *arena, struct slice prefix, ProtobufCBinaryData key)
+static ProtobufCBinaryData with_prefix(struct arena *arena, struct slice prefix,
+                                       ProtobufCBinaryData key)
 {
     uint8_t *bytes = arena_alloc(arena, prefix.len + key.len);
     memcpy(bytes, prefix.data, prefix.len);
@@ -17,18 +18,19 @@ static ProtobufCBinaryData joined(struct arena *arena, struct slice prefix, Prot
     return (ProtobufCBinaryData){.len = prefix.len + key.len, .data = bytes};
 }
 
-/* As in upstream's proxy, the empty key in a transaction means the prefix itself. client/namespace_probe.h relies on that. */
+/* Adds the prefix to both ends of a range. Unlike rewrite_range(), it also prefixes an empty key: in a transaction
+ * that means the prefix itself, as in upstream's proxy. client/namespace_probe.h relies on that. */
 static void prefix_range(struct arena *arena, struct slice prefix, ProtobufCBinaryData *key,
                          ProtobufCBinaryData *range_end)
 {
     if (prefix.len == 0) {
         return;
     }
-    *key = joined(arena, prefix, *key);
+    *key = with_prefix(arena, prefix, *key);
     if (range_end->len == 1 && range_end->data[0] == 0) {
         *range_end = pb_binary(client_prefix_end(arena, prefix)); /* to the end of the namespace */
     } else if (range_end->len > 0) {
-        *range_end = joined(arena, prefix, *range_end);
+        *range_end = with_prefix(arena, prefix, *range_end);
     }
 }
 
@@ -50,21 +52,23 @@ void rewrite_strip(struct slice prefix, ProtobufCBinaryData *key)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void order_range(const struct rewriting *how, Etcdserverpb__RangeRequest *range)
+/* With --experimental-serializable-ordering, makes a read linearizable. */
+static void apply_ordering(const struct rewriting *how, Etcdserverpb__RangeRequest *range)
 {
     range->serializable = range->serializable && !how->is_ordered;
 }
 
-static void txn_request(struct arena *arena, const struct rewriting *how,
-                        Etcdserverpb__TxnRequest *txn);
+static void rewrite_txn_request(struct arena *arena, const struct rewriting *how,
+                                Etcdserverpb__TxnRequest *txn);
 
-static void operation(struct arena *arena, const struct rewriting *how, Etcdserverpb__RequestOp *op)
+static void rewrite_op(struct arena *arena, const struct rewriting *how,
+                       Etcdserverpb__RequestOp *op)
 {
     ProtobufCBinaryData none = {0};
     switch (op->request_case) {
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE:
         prefix_range(arena, how->prefix, &op->request_range->key, &op->request_range->range_end);
-        order_range(how, op->request_range);
+        apply_ordering(how, op->request_range);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT:
         prefix_range(arena, how->prefix, &op->request_put->key, &none);
@@ -74,7 +78,7 @@ static void operation(struct arena *arena, const struct rewriting *how, Etcdserv
                      &op->request_delete_range->range_end);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
-        txn_request(arena, how, op->request_txn);
+        rewrite_txn_request(arena, how, op->request_txn);
         break;
     case ETCDSERVERPB__REQUEST_OP__REQUEST__NOT_SET:
     case _ETCDSERVERPB__REQUEST_OP__REQUEST__CASE_IS_INT_SIZE:
@@ -82,17 +86,17 @@ static void operation(struct arena *arena, const struct rewriting *how, Etcdserv
     }
 }
 
-static void txn_request(struct arena *arena, const struct rewriting *how,
-                        Etcdserverpb__TxnRequest *txn)
+static void rewrite_txn_request(struct arena *arena, const struct rewriting *how,
+                                Etcdserverpb__TxnRequest *txn)
 {
     for (size_t i = 0; i < txn->n_compare; i++) {
         prefix_range(arena, how->prefix, &txn->compare[i]->key, &txn->compare[i]->range_end);
     }
     for (size_t i = 0; i < txn->n_success; i++) {
-        operation(arena, how, txn->success[i]);
+        rewrite_op(arena, how, txn->success[i]);
     }
     for (size_t i = 0; i < txn->n_failure; i++) {
-        operation(arena, how, txn->failure[i]);
+        rewrite_op(arena, how, txn->failure[i]);
     }
 }
 
@@ -115,7 +119,7 @@ FALLIBLE rewrite_request(struct arena *arena, const struct rewriting *how, enum 
     if (kind == REWRITE_RANGE) {
         Etcdserverpb__RangeRequest *range = message;
         rewrite_range(arena, how->prefix, &range->key, &range->range_end);
-        order_range(how, range);
+        apply_ordering(how, range);
     } else if (kind == REWRITE_PUT) {
         Etcdserverpb__PutRequest *put = message;
         ProtobufCBinaryData none = {0};
@@ -124,7 +128,7 @@ FALLIBLE rewrite_request(struct arena *arena, const struct rewriting *how, enum 
         Etcdserverpb__DeleteRangeRequest *range = message;
         rewrite_range(arena, how->prefix, &range->key, &range->range_end);
     } else {
-        txn_request(arena, how, message);
+        rewrite_txn_request(arena, how, message);
     }
     *out = pb_encode_arena(message, arena);
     return ERR_OK;
@@ -132,30 +136,30 @@ FALLIBLE rewrite_request(struct arena *arena, const struct rewriting *how, enum 
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-static void strip_rows(struct slice prefix, Mvccpb__KeyValue **rows, size_t count)
+static void strip_kvs(struct slice prefix, Mvccpb__KeyValue **kvs, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        rewrite_strip(prefix, &rows[i]->key);
+        rewrite_strip(prefix, &kvs[i]->key);
     }
 }
 
-static void txn_reply(struct slice prefix, Etcdserverpb__TxnResponse *txn)
+static void strip_txn_reply(struct slice prefix, Etcdserverpb__TxnResponse *txn)
 {
     for (size_t i = 0; i < txn->n_responses; i++) {
         Etcdserverpb__ResponseOp *op = txn->responses[i];
         switch (op->response_case) {
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
-            strip_rows(prefix, op->response_range->kvs, op->response_range->n_kvs);
+            strip_kvs(prefix, op->response_range->kvs, op->response_range->n_kvs);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
-            strip_rows(prefix, &op->response_put->prev_kv, op->response_put->prev_kv != NULL);
+            strip_kvs(prefix, &op->response_put->prev_kv, op->response_put->prev_kv != NULL);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
-            strip_rows(prefix, op->response_delete_range->prev_kvs,
-                       op->response_delete_range->n_prev_kvs);
+            strip_kvs(prefix, op->response_delete_range->prev_kvs,
+                      op->response_delete_range->n_prev_kvs);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN:
-            txn_reply(prefix, op->response_txn);
+            strip_txn_reply(prefix, op->response_txn);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE__NOT_SET:
         case _ETCDSERVERPB__RESPONSE_OP__RESPONSE__CASE_IS_INT_SIZE:
@@ -164,7 +168,7 @@ static void txn_reply(struct slice prefix, Etcdserverpb__TxnResponse *txn)
     }
 }
 
-static void lease_reply(struct slice prefix, Etcdserverpb__LeaseTimeToLiveResponse *lease)
+static void strip_lease_reply(struct slice prefix, Etcdserverpb__LeaseTimeToLiveResponse *lease)
 {
     size_t count = 0;
     for (size_t i = 0; i < lease->n_keys; i++) {
@@ -188,10 +192,11 @@ const ProtobufCMessageDescriptor *rewrite_reply_type(enum rewrite_kind kind)
     return types[kind];
 }
 
-/* Copies a RangeResponse in one pass: a structure for each of its rows would cost more than forwarding it.
- * Rows only shrink, and the other fields keep their bytes. */
-static FALLIBLE range_reply(struct arena *arena, struct slice prefix, struct slice in,
-                            struct slice *out, struct errbuf *why)
+/* Strips the keys of a RangeResponse while copying it in one pass, because decoding it into structures would cost
+ * more than forwarding it. The output fits in in.len bytes: key-value pairs only shrink, and other fields are
+ * copied. */
+static FALLIBLE strip_range_reply(struct arena *arena, struct slice prefix, struct slice in,
+                                  struct slice *out, struct errbuf *why)
 {
     enum { KVS_FIELD = 2 };
     uint8_t *start = arena_alloc(arena, in.len);
@@ -226,19 +231,19 @@ FALLIBLE rewrite_reply(struct arena *arena, struct slice prefix, enum rewrite_ki
         return ERR_OK;
     }
     if (kind == REWRITE_RANGE) {
-        return range_reply(arena, prefix, in, out, why);
+        return strip_range_reply(arena, prefix, in, out, why);
     }
     TRY(pb_decode_limits(arena, rewrite_reply_type(kind), in, CLIENT_REPLY_LIMITS, &message, why));
     if (kind == REWRITE_PUT) {
         Etcdserverpb__PutResponse *put = message;
-        strip_rows(prefix, &put->prev_kv, put->prev_kv != NULL);
+        strip_kvs(prefix, &put->prev_kv, put->prev_kv != NULL);
     } else if (kind == REWRITE_DELETE) {
         Etcdserverpb__DeleteRangeResponse *deleted = message;
-        strip_rows(prefix, deleted->prev_kvs, deleted->n_prev_kvs);
+        strip_kvs(prefix, deleted->prev_kvs, deleted->n_prev_kvs);
     } else if (kind == REWRITE_LEASE) {
-        lease_reply(prefix, message);
+        strip_lease_reply(prefix, message);
     } else {
-        txn_reply(prefix, message);
+        strip_txn_reply(prefix, message);
     }
     *out = pb_encode_arena(message, arena);
     return ERR_OK;

@@ -1,3 +1,5 @@
+/* A refresh queries the known peer URLs in turn, until one returns the member list. That list replaces both the peer
+ * URLs, which are saved for the next start, and the client URLs, to which requests are forwarded. */
 #include "proxy/v2_members.h"
 
 #include "codec/json/json.h"
@@ -20,41 +22,43 @@ struct urls {
     size_t count;
 };
 
-struct member {
+/* A client URL of a member. */
+struct client_url {
     const char *url;
-    mono_ns back_at; /* excluded until then after a failure; 0: it has not failed */
+    mono_ns excluded_until; /* after a failure; 0: it has not failed */
 };
 
 struct v2_members {
     struct v2_members_options options;
     struct http_client *http;
-    struct http_fetch *fetch; /* NULL: no request is in flight */
-    struct timer timer;       /* until the next refresh */
-    struct urls peers;
-    size_t tried; /* how many of `peers` this round has tried */
-    struct urls clients;
-    struct member *members; /* of `clients`, in random order */
-    bool has_found;         /* the first round is over */
-    bool is_logged;         /* "endpoints found" has been logged */
+    struct http_fetch *fetch;    /* NULL: no request is in flight */
+    struct timer timer;          /* until the next refresh */
+    struct urls peers;           /* the members' peer URLs */
+    size_t tried;                /* how many of `peers` this refresh has tried */
+    struct urls clients;         /* the members' client URLs */
+    struct client_url *shuffled; /* one per URL in `clients`, in random order */
+    bool has_refreshed;          /* The first refresh has finished. */
+    bool is_logged;              /* "endpoints found" has been logged */
 };
 
 /* ---- lists of URLs --------------------------------------------------------------------------- */
 
-static int by_text(const void *a, const void *b)
+static int compare_strings(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
+/* Appends the strings of a JSON array. Any other value adds nothing. */
 static void urls_add(struct urls *urls, const struct json *list)
 {
-    size_t more = list != NULL && list->kind == JSON_ARRAY ? list->children.count : 0;
-    const char **all = arena_alloc(&urls->arena, (urls->count + more + 1) * sizeof(*all));
+    size_t added_count = list != NULL && list->kind == JSON_ARRAY ? list->children.count : 0;
+    const char **all = arena_alloc(&urls->arena, (urls->count + added_count + 1) * sizeof(*all));
     for (size_t i = 0; i < urls->count; i++) {
         all[i] = urls->items[i];
     }
-    for (const struct json *one = more > 0 ? list->children.first : NULL; one != NULL;
-         one = one->next) {
-        struct slice text = json_string_or(one, SLICE_EMPTY);
+    for (const struct json *item = added_count > 0 ? list->children.first : NULL; item != NULL;
+         item = item->next) {
+        struct slice text = json_string_or(item, SLICE_EMPTY);
         all[urls->count++] = arena_strndup(&urls->arena, (const char *)text.data, text.len);
     }
     urls->items = all;
@@ -63,7 +67,7 @@ static void urls_add(struct urls *urls, const struct json *list)
 static void urls_sort(struct urls *urls)
 {
     if (urls->count > 1) {
-        qsort(urls->items, urls->count, sizeof(*urls->items), by_text);
+        qsort(urls->items, urls->count, sizeof(*urls->items), compare_strings);
     }
 }
 
@@ -76,10 +80,11 @@ static bool urls_equal(const struct urls *a, const struct urls *b)
     return is_equal;
 }
 
-static void urls_replace(struct urls *urls, struct urls *by)
+/* Frees `urls`, and moves `replacement` into it, with its arena. */
+static void urls_replace(struct urls *urls, struct urls *replacement)
 {
     arena_fini(&urls->arena);
-    *urls = *by;
+    *urls = *replacement;
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -119,47 +124,49 @@ static void write_file(const struct v2_members *members)
     struct buf text = {0};
     struct errbuf why;
     char *path = mem_printf("%s/cluster", members->options.dir);
-    char *part = mem_printf("%s.bak", path);
+    char *temporary = mem_printf("%s.bak", path);
     buf_append_str(&text, "{\"PeerURLs\":[");
     for (size_t i = 0; i < members->peers.count; i++) {
         buf_append_str(&text, i == 0 ? "" : ",");
         json_append_string(&text, slice_str(members->peers.items[i]));
     }
     buf_append_str(&text, "]}");
-    if (disk_write_file(disk, part, buf_slice(&text), &why) != ERR_OK ||
-        disk_rename(disk, part, path, &why) != ERR_OK ||
+    if (disk_write_file(disk, temporary, buf_slice(&text), &why) != ERR_OK ||
+        disk_rename(disk, temporary, path, &why) != ERR_OK ||
         disk_sync_dir(disk, members->options.dir, &why) != ERR_OK) {
         LOG_WARN(&members->options.log, "proxy failed to write cluster file", log_str("path", path),
                  log_error(why.text));
     }
     buf_fini(&text);
-    mem_free(part);
+    mem_free(temporary);
     mem_free(path);
 }
 
 /* ---- the member list ---------------------------------------------------------------------------- */
 
-static mono_ns back_at(const struct v2_members *members, const char *url)
+/* Returns the time until which a known client URL is excluded, or 0. */
+static mono_ns exclusion_of(const struct v2_members *members, const char *url)
 {
     for (size_t i = 0; i < members->clients.count; i++) {
-        if (strcmp(members->members[i].url, url) == 0) {
-            return members->members[i].back_at;
+        if (strcmp(members->shuffled[i].url, url) == 0) {
+            return members->shuffled[i].excluded_until;
         }
     }
     return 0;
 }
 
-/* Replaces the client URLs, and shuffles them so that many proxies do not all use the same member. */
-static void take_clients(struct v2_members *members, struct urls *clients)
+/* Replaces the client URLs, and shuffles them so that many proxies do not all use the same member. An excluded URL
+ * stays excluded. */
+static void set_client_urls(struct v2_members *members, struct urls *clients)
 {
-    struct member *all = arena_alloc(&clients->arena, (clients->count + 1) * sizeof(*all));
+    struct client_url *all = arena_alloc(&clients->arena, (clients->count + 1) * sizeof(*all));
     for (size_t i = 0; i < clients->count; i++) {
         size_t at = env_random_u64(members->options.env) % (i + 1);
         all[i] = all[at];
-        all[at] = (struct member){clients->items[i], back_at(members, clients->items[i])};
+        all[at] = (struct client_url){clients->items[i], exclusion_of(members, clients->items[i])};
     }
     urls_replace(&members->clients, clients);
-    members->members = all;
+    members->shuffled = all;
     if (!members->is_logged && clients->count > 0) {
         members->is_logged = true;
         LOG_INFO(&members->options.log, "endpoints found",
@@ -167,16 +174,17 @@ static void take_clients(struct v2_members *members, struct urls *clients)
     }
 }
 
-static void take_peers(struct v2_members *members, struct urls *peers)
+/* Replaces the peer URLs, and saves them if they have changed or the file is missing. */
+static void set_peer_urls(struct v2_members *members, struct urls *peers)
 {
-    bool is_new = !urls_equal(&members->peers, peers);
-    if (is_new) {
+    bool has_changed = !urls_equal(&members->peers, peers);
+    if (has_changed) {
         LOG_INFO(&members->options.log, "proxy updated peer URLs",
                  log_strs("from", members->peers.items, members->peers.count),
                  log_strs("to", peers->items, peers->count));
     }
     urls_replace(&members->peers, peers);
-    if (is_new || !v2_members_is_known(members->options.env->disk, members->options.dir)) {
+    if (has_changed || !v2_members_is_known(members->options.env->disk, members->options.dir)) {
         write_file(members);
     }
 }
@@ -186,19 +194,20 @@ static size_t available_count(const struct v2_members *members)
     mono_ns now = loop_now(members->options.loop);
     size_t count = 0;
     for (size_t i = 0; i < members->clients.count; i++) {
-        count += members->members[i].back_at <= now;
+        count += members->shuffled[i].excluded_until <= now;
     }
     return count;
 }
 
-static void end_round(struct v2_members *members)
+/* Schedules the next refresh, and calls found() after the first. */
+static void finish_refresh(struct v2_members *members)
 {
     const struct v2_members_options *options = &members->options;
     bool retries_early = options->refresh_ns >= REFRESH_DEFAULT_NS && available_count(members) == 0;
     timer_start(options->loop, &members->timer,
                 loop_now(options->loop) + (retries_early ? NS_PER_SEC : options->refresh_ns));
-    if (!members->has_found) {
-        members->has_found = true;
+    if (!members->has_refreshed) {
+        members->has_refreshed = true;
         options->found(options->ctx);
     }
 }
@@ -226,14 +235,14 @@ static bool apply_member_list(struct v2_members *members, struct http_fetch *fet
         arena_fini(&clients.arena);
         return false;
     }
-    for (const struct json *one = list->children.first; one != NULL; one = one->next) {
-        urls_add(&peers, json_get(one, "peerURLs"));
-        urls_add(&clients, json_get(one, "clientURLs"));
+    for (const struct json *item = list->children.first; item != NULL; item = item->next) {
+        urls_add(&peers, json_get(item, "peerURLs"));
+        urls_add(&clients, json_get(item, "clientURLs"));
     }
     urls_sort(&peers);
     urls_sort(&clients);
-    take_clients(members, &clients);
-    take_peers(members, &peers);
+    set_client_urls(members, &clients);
+    set_peer_urls(members, &peers);
     return true;
 }
 
@@ -243,7 +252,7 @@ static void on_member_list(struct http_fetch *fetch, const struct http_fetch_res
     struct v2_members *members = ctx;
     members->fetch = NULL;
     if (apply_member_list(members, fetch, response)) {
-        end_round(members);
+        finish_refresh(members);
         return;
     }
     LOG_WARN(&members->options.log, "failed to get cluster response",
@@ -259,7 +268,7 @@ static void query_next_peer(struct v2_members *members)
         /* The known members are kept, because their client URLs may still work. */
         LOG_WARN(&members->options.log, "failed to get cluster from remote peers",
                  log_strs("peer-urls", members->peers.items, members->peers.count));
-        end_round(members);
+        finish_refresh(members);
         return;
     }
     const struct http_fetch_options options = {
@@ -274,7 +283,7 @@ static void query_next_peer(struct v2_members *members)
     members->fetch = http_fetch_start(members->http, &options);
 }
 
-static void on_timer(struct timer *timer)
+static void start_refresh(struct timer *timer)
 {
     struct v2_members *members = CONTAINER_OF(timer, struct v2_members, timer);
     members->tried = 0;
@@ -294,7 +303,7 @@ FALLIBLE v2_members_open(const struct v2_members_options *options, struct v2_mem
     }
     arena_init(&members->peers.arena);
     arena_init(&members->clients.arena);
-    timer_init(&members->timer, on_timer);
+    timer_init(&members->timer, start_refresh);
     members->http = http_client_new(options->env, options->loop);
     http_client_use_tls(members->http, options->tls);
     enum err err = disk_mkdir_all(disk, options->dir, 0700, why);
@@ -342,9 +351,9 @@ size_t v2_members_urls(const struct v2_members *members, struct arena *arena,
     size_t count = 0;
     const char **urls = arena_alloc(arena, (members->clients.count + 1) * sizeof(*urls));
     for (size_t i = 0; i < members->clients.count; i++) {
-        const struct member *member = &members->members[i];
-        if (member->back_at <= now) {
-            urls[count++] = arena_strndup(arena, member->url, strlen(member->url));
+        const struct client_url *client_url = &members->shuffled[i];
+        if (client_url->excluded_until <= now) {
+            urls[count++] = arena_strndup(arena, client_url->url, strlen(client_url->url));
         }
     }
     *out = urls;
@@ -356,9 +365,9 @@ void v2_members_failed(struct v2_members *members, const char *url)
     const struct v2_members_options *options = &members->options;
     mono_ns now = loop_now(options->loop);
     for (size_t i = 0; i < members->clients.count; i++) {
-        struct member *member = &members->members[i];
-        if (strcmp(member->url, url) == 0 && member->back_at <= now) {
-            member->back_at = now + options->failure_wait_ns;
+        struct client_url *client_url = &members->shuffled[i];
+        if (strcmp(client_url->url, url) == 0 && client_url->excluded_until <= now) {
+            client_url->excluded_until = now + options->failure_wait_ns;
             LOG_WARN(&options->log, "marked endpoint unavailable", log_str("endpoint", url),
                      log_duration("wait", (int64_t)options->failure_wait_ns));
         }

@@ -1,3 +1,12 @@
+/* Forwards each request (struct forward) to the available members in turn. A response with a small Content-Length is
+ * buffered, so a failure before its end can still be retried. Any other response is streamed.
+ *
+ * What happens when the call to a member fails:
+ *   streaming, no body yet          end the response normally; a long poll's client polls again
+ *   streaming, some body sent       abort the response
+ *   a write that was sent           502, because it may have been applied
+ *   a reused connection was closed  retry at the same member
+ *   otherwise                       exclude the member, and try the next; 502 after the last */
 #include "proxy/v2_proxy.h"
 
 #include "base/metrics.h"
@@ -11,10 +20,11 @@
 /* Compatibility: Go's limit for the body of a form. */
 #define BODY_MAX ((size_t)10 << 20)
 /* A response up to this size is forwarded whole, with its Content-Length. A longer one is streamed. */
-#define WHOLE_MAX ((uint64_t)256 * 1024)
+#define BUFFERED_MAX ((uint64_t)256 * 1024)
 #define RESPONSE_FIELDS_MAX 48
 #define LOOP_DETECTED 508
-/* A connection that becomes idle beyond this number is closed, which blocks its port for a minute. */
+/* The maximum number of idle connections to members. It is high because a closed connection blocks its local port
+ * for a minute. */
 #define IDLE_CONNECTIONS_MAX 1024
 
 struct v2_proxy {
@@ -23,14 +33,14 @@ struct v2_proxy {
     struct http_client *http;
     struct http_server *server;
     struct metrics *metrics;
-    struct arena arena; /* of counters */
-    struct series *series;
-    char via[32]; /* this proxy's Via header, which detects request loops */
+    struct arena arena;    /* of counters */
+    struct series *series; /* linked list of all series */
+    char via[32];          /* this proxy's Via header, which detects request loops */
 };
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
-/* Labels come with the requests, so each series is made when it is first counted. */
+/* One metric with one set of labels. The labels depend on the requests, so a series is created on its first use. */
 struct series {
     struct series *next;
     const char *labels;
@@ -39,31 +49,32 @@ struct series {
     struct histogram *histogram;
 };
 
-static struct series *series_of(struct v2_proxy *proxy, const char *name, const char *labels,
-                                const char *help, bool is_histogram)
+static struct series *find_or_add_series(struct v2_proxy *proxy, const char *name,
+                                         const char *labels, const char *help, bool is_histogram)
 {
     static const double bounds[] = {0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032,
                                     0.064,  0.128, 0.256, 0.512, 1.024, 2.048};
-    struct series *one = proxy->series;
-    while (one != NULL && (strcmp(one->name, name) != 0 || strcmp(one->labels, labels) != 0)) {
-        one = one->next;
+    struct series *series = proxy->series;
+    while (series != NULL &&
+           (strcmp(series->name, name) != 0 || strcmp(series->labels, labels) != 0)) {
+        series = series->next;
     }
-    if (one == NULL) {
-        one = ARENA_NEW(&proxy->arena, struct series);
-        *one = (struct series){
+    if (series == NULL) {
+        series = ARENA_NEW(&proxy->arena, struct series);
+        *series = (struct series){
             .next = proxy->series,
             .name = name,
             .labels = arena_strndup(&proxy->arena, labels, strlen(labels)),
         };
         if (is_histogram) {
-            one->histogram = metrics_histogram(proxy->metrics, name, help, one->labels, bounds,
-                                               ARRAY_LEN(bounds));
+            series->histogram = metrics_histogram(proxy->metrics, name, help, series->labels,
+                                                  bounds, ARRAY_LEN(bounds));
         } else {
-            one->metric = metrics_counter(proxy->metrics, name, help, one->labels);
+            series->metric = metrics_counter(proxy->metrics, name, help, series->labels);
         }
-        proxy->series = one;
+        proxy->series = series;
     }
-    return one;
+    return series;
 }
 
 /* ---- one request ----------------------------------------------------------------------------- */
@@ -78,18 +89,19 @@ struct forward {
     const char *host;
     const struct http_field *fields;
     size_t field_count;
-    const char *const *urls;
+    const char *const *urls; /* the client URLs that were available when the request arrived */
     size_t url_count;
-    size_t next; /* of `urls` */
+    size_t next_url; /* index in `urls` of the next member to try */
     struct http_call *call;
     bool is_repeatable; /* may be sent to a second member */
-    bool has_begun;     /* the response header has been forwarded */
-    bool has_passed;    /* part of the response body has been forwarded */
+    /* The response header has been forwarded, and the body follows as it arrives. */
+    bool is_streaming;
+    bool has_streamed_body; /* part of the response body has been forwarded */
     unsigned status;
     struct buf body; /* of a response that is forwarded whole */
 };
 
-/* A client chooses the method, and a series is never removed. */
+/* Maps unknown methods to "other", so that clients cannot create an unbounded number of series. */
 static const char *method_label(const char *method)
 {
     static const char *const known[] = {"GET", "PUT", "POST", "DELETE", "HEAD", "OPTIONS", "PATCH"};
@@ -101,17 +113,21 @@ static const char *method_label(const char *method)
     return "other";
 }
 
-static const char *labels_of(const struct forward *forward, const char *more, const char *value)
+/* Returns the label method="...", and optionally a second one. `extra_label` is "" or has the form ,name=" and
+ * `value` completes it. */
+static const char *labels_of(const struct forward *forward, const char *extra_label,
+                             const char *value)
 {
     return arena_printf(http_arena(forward->request), "method=\"%s\"%s%s%s",
-                        method_label(forward->method), more, value, more[0] == 0 ? "" : "\"");
+                        method_label(forward->method), extra_label, value,
+                        extra_label[0] == 0 ? "" : "\"");
 }
 
 static void count_dropped(struct forward *forward, const char *why)
 {
-    metric_add(series_of(forward->proxy, "etcd_proxy_dropped_total",
-                         labels_of(forward, ",proxying_error=\"", why),
-                         "Counter of requests dropped on the proxy.", false)
+    metric_add(find_or_add_series(forward->proxy, "etcd_proxy_dropped_total",
+                                  labels_of(forward, ",proxying_error=\"", why),
+                                  "Counter of requests dropped on the proxy.", false)
                    ->metric,
                1);
 }
@@ -121,15 +137,17 @@ static void count_handled(struct forward *forward)
     struct v2_proxy *proxy = forward->proxy;
     char code[16];
     snprintf(code, sizeof(code), "%u", forward->status);
-    metric_add(series_of(proxy, "etcd_proxy_handled_total", labels_of(forward, ",code=\"", code),
-                         "Counter of requests fully handled (by authoratitave servers)", false)
-                   ->metric,
-               1);
+    metric_add(
+        find_or_add_series(proxy, "etcd_proxy_handled_total", labels_of(forward, ",code=\"", code),
+                           "Counter of requests fully handled (by authoratitave servers)", false)
+            ->metric,
+        1);
     histogram_observe(
-        series_of(proxy, "etcd_proxy_handling_duration_seconds", labels_of(forward, "", ""),
-                  "Bucketed histogram of handling time of successful events (non-watches), by "
-                  "method (GET/PUT etc.).",
-                  true)
+        find_or_add_series(
+            proxy, "etcd_proxy_handling_duration_seconds", labels_of(forward, "", ""),
+            "Bucketed histogram of handling time of successful events (non-watches), by "
+            "method (GET/PUT etc.).",
+            true)
             ->histogram,
         (double)(loop_now(proxy->options.members.loop) - forward->began_at) / (double)NS_PER_SEC);
 }
@@ -150,7 +168,7 @@ static void reply(const struct v2_proxy *proxy, struct http_request *request, un
     http_reply(request, status, fields, count, body);
 }
 
-static void refuse(struct forward *forward, unsigned status, const char *message)
+static void reply_error(struct forward *forward, unsigned status, const char *message)
 {
     struct buf text = {0};
     LOG_WARN(&forward->proxy->options.members.log, message,
@@ -188,13 +206,13 @@ static bool is_hop_by_hop(const struct http_field *field, struct slice connectio
     }
     while (connection.len > 0) {
         char name[64]; /* longer than any standard field name */
-        struct slice one;
-        connection = slice_split(connection, ',', &one);
-        while (one.len > 0 && one.data[0] == ' ') {
-            one = slice_skip(one, 1);
+        struct slice token;
+        connection = slice_split(connection, ',', &token);
+        while (token.len > 0 && token.data[0] == ' ') {
+            token = slice_skip(token, 1);
         }
-        snprintf(name, sizeof(name), "%.*s", (int)one.len, (const char *)one.data);
-        if (one.len > 0 && http_field_is(field, name)) {
+        snprintf(name, sizeof(name), "%.*s", (int)token.len, (const char *)token.data);
+        if (token.len > 0 && http_field_is(field, name)) {
             return true;
         }
     }
@@ -203,7 +221,7 @@ static bool is_hop_by_hop(const struct http_field *field, struct slice connectio
 
 /* Builds the header for the member from the client's, adding X-Forwarded-For and Via. Returns false if the
  * request has passed through this proxy before. */
-static bool take_fields(struct forward *forward)
+static bool build_request_fields(struct forward *forward)
 {
     struct http_request *request = forward->request;
     struct arena *arena = http_arena(request);
@@ -233,6 +251,7 @@ static bool take_fields(struct forward *forward)
     }
     const char *peer = http_peer(request);
     const char *port = strrchr(peer, ':');
+    /* Append the client's IP address, without its port and the brackets of IPv6. */
     if (port != NULL) {
         bool is_bracketed = peer[0] == '[' && port > peer + 1;
         buf_append(&forwarded, peer + is_bracketed, (size_t)(port - peer) - 2U * is_bracketed);
@@ -249,20 +268,20 @@ static bool take_fields(struct forward *forward)
 /* Builds the header for the client from the member's, without the fields that this proxy sets itself. */
 static size_t response_fields(const struct forward *forward, struct http_field *out)
 {
-    static const char *const ours[] = {"Content-Length", "Date", "Access-Control-Allow-Headers",
-                                       "Access-Control-Allow-Methods",
-                                       "Access-Control-Allow-Origin"};
+    static const char *const own_fields[] = {
+        "Content-Length", "Date", "Access-Control-Allow-Headers", "Access-Control-Allow-Methods",
+        "Access-Control-Allow-Origin"};
     struct slice connection = SLICE_EMPTY;
     struct http_field field;
     size_t count = http_cors_fields(cors_of(forward->proxy), forward->request, out);
     http_call_field(forward->call, "Connection", &connection);
     for (size_t i = 0; count < RESPONSE_FIELDS_MAX && http_call_field_at(forward->call, i, &field);
          i++) {
-        bool is_ours = is_hop_by_hop(&field, connection);
-        for (size_t k = 0; k < ARRAY_LEN(ours) && !is_ours; k++) {
-            is_ours = http_field_is(&field, ours[k]);
+        bool is_skipped = is_hop_by_hop(&field, connection);
+        for (size_t k = 0; k < ARRAY_LEN(own_fields) && !is_skipped; k++) {
+            is_skipped = http_field_is(&field, own_fields[k]);
         }
-        if (!is_ours) {
+        if (!is_skipped) {
             out[count++] = field;
         }
     }
@@ -272,25 +291,27 @@ static size_t response_fields(const struct forward *forward, struct http_field *
 /* ---- the response ------------------------------------------------------------------------------ */
 
 static void send_to_next_member(struct forward *forward);
-static void on_failure(struct forward *forward, bool has_arrived, bool is_stale, const char *why);
+static void on_failure(struct forward *forward, bool was_sent, bool is_stale_connection,
+                       const char *why);
 
 /* Called when the client disconnects, or becomes writable again. */
-static void on_client(struct http_request *request, bool is_gone, void *ctx)
+static void on_client_event(struct http_request *request, bool has_disconnected, void *ctx)
 {
     struct forward *forward = ctx;
-    if (!is_gone) {
+    if (!has_disconnected) {
         http_call_pause(forward->call, false);
         return;
     }
     http_call_cancel(&forward->call);
     buf_fini(&forward->body);
-    if (forward->has_begun) {
+    if (forward->is_streaming) {
         http_reply_end(request);
     } else {
         http_reply(request, 503, NULL, 0, SLICE_EMPTY); /* only releases the request */
     }
 }
 
+/* Handles the member's response header, and chooses between buffering and streaming. */
 static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
     struct forward *forward = ctx;
@@ -305,31 +326,31 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
         return;
     }
     bool is_whole = http_call_field(call, "Content-Length", &length) &&
-                    slice_to_u64(length, &len) == ERR_OK && len <= WHOLE_MAX;
+                    slice_to_u64(length, &len) == ERR_OK && len <= BUFFERED_MAX;
     if (is_whole || strcmp(forward->method, "HEAD") == 0) {
         return; /* on_end() responds */
     }
     count_handled(forward);
-    forward->has_begun = true;
-    http_reply_begin(forward->request, status, fields, response_fields(forward, fields), on_client,
-                     forward);
+    forward->is_streaming = true;
+    http_reply_begin(forward->request, status, fields, response_fields(forward, fields),
+                     on_client_event, forward);
 }
 
 static void on_body(struct http_call *call, struct slice bytes, void *ctx)
 {
     struct forward *forward = ctx;
-    if (!forward->has_begun) {
+    if (!forward->is_streaming) {
         buf_append_slice(&forward->body, bytes);
         return;
     }
-    forward->has_passed = true;
+    forward->has_streamed_body = true;
     http_reply_write(forward->request, bytes);
     if (!http_reply_writable(forward->request)) {
         http_call_pause(call, true);
     }
 }
 
-static void reply_whole(struct forward *forward)
+static void reply_buffered(struct forward *forward)
 {
     struct http_field fields[RESPONSE_FIELDS_MAX];
     struct buf kept = forward->body; /* the reply frees `forward` */
@@ -346,36 +367,38 @@ static void reply_whole(struct forward *forward)
     buf_fini(&kept);
 }
 
-/* Handles a failure before any response has been forwarded. `is_stale`: a reused connection was
- * closed, which does not show that the member is down. */
-static void on_failure(struct forward *forward, bool has_arrived, bool is_stale, const char *why)
+/* Handles a failure before any response has been forwarded. `is_stale_connection`: a reused connection was closed,
+ * which does not show that the member is down. */
+static void on_failure(struct forward *forward, bool was_sent, bool is_stale_connection,
+                       const char *why)
 {
     struct v2_proxy *proxy = forward->proxy;
-    const char *url = forward->urls[forward->next - 1];
+    const char *url = forward->urls[forward->next_url - 1];
     buf_fini(&forward->body);
-    /* After a reboot of the member's host, each idle connection would fail one more request. */
+    /* Close the other idle connections too: after a reboot of the member's host, each would fail one more request. */
     http_client_close_idle(proxy->http, url);
-    if (is_stale && (forward->is_repeatable || !has_arrived)) {
-        forward->next--; /* The same member gets the request on a new connection. */
+    if (is_stale_connection && (forward->is_repeatable || !was_sent)) {
+        forward->next_url--; /* The same member gets the request on a new connection. */
         send_to_next_member(forward);
         return;
     }
     count_dropped(forward, "failed_sending_request");
     LOG_WARN(&proxy->options.members.log, "failed to direct request", log_str("endpoint", url),
              log_error(why));
-    if (!is_stale) {
+    if (!is_stale_connection) {
         v2_members_failed(proxy->members, url);
     }
-    if (has_arrived && !forward->is_repeatable) {
+    if (was_sent && !forward->is_repeatable) {
         count_dropped(forward, "failed_getting_response");
-        refuse(forward, 502, "a member did not respond; the request may have been applied");
-    } else if (forward->next < forward->url_count) {
+        reply_error(forward, 502, "a member did not respond; the request may have been applied");
+    } else if (forward->next_url < forward->url_count) {
         send_to_next_member(forward);
     } else {
         count_dropped(forward, "failed_getting_response");
-        refuse(forward, 502,
-               arena_printf(http_arena(forward->request),
-                            "unable to get response from %zu endpoint(s)", forward->url_count));
+        reply_error(forward, 502,
+                    arena_printf(http_arena(forward->request),
+                                 "unable to get response from %zu endpoint(s)",
+                                 forward->url_count));
     }
 }
 
@@ -383,16 +406,16 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
 {
     struct forward *forward = ctx;
     forward->call = call; /* for its header fields; it is freed when this function returns */
-    if (forward->has_begun && (err == ERR_OK || !forward->has_passed)) {
+    if (forward->is_streaming && (err == ERR_OK || !forward->has_streamed_body)) {
         /* Compatibility: a long poll whose member fails ends without an event, and the client polls again. */
         http_reply_end(forward->request);
-    } else if (forward->has_begun) {
+    } else if (forward->is_streaming) {
         http_reply_abort(forward->request);
     } else if (err != ERR_OK) {
         on_failure(forward, http_call_was_sent(call),
                    http_call_is_reused(call) && err != ERR_TIMEOUT, why);
     } else {
-        reply_whole(forward);
+        reply_buffered(forward);
     }
 }
 
@@ -408,16 +431,17 @@ static void send_to_next_member(struct forward *forward)
     bool has_body =
         body.len > 0 || strcmp(forward->method, "PUT") == 0 || strcmp(forward->method, "POST") == 0;
     const struct http_call_options call = {
-        .url = forward->urls[forward->next++],
+        .url = forward->urls[forward->next_url++],
         .method = forward->method,
         .path = forward->target,
         .host = forward->host,
         .fields = forward->fields,
         .field_count = forward->field_count,
+        /* Data that is not NULL makes an empty body, as opposed to none. */
         .body = !has_body           ? SLICE_EMPTY
                 : body.data == NULL ? SLICE("")
                                     : body,
-        .keep_alive = true,
+        .keep_alive = true, /* keep the connection for later requests */
         .connect_ns = options->connect_ns,
         .write_ns = options->write_ns,
         .silence_ns = options->read_ns,
@@ -427,7 +451,7 @@ static void send_to_next_member(struct forward *forward)
     forward->call = http_call_start(forward->proxy->http, &call);
 }
 
-static const char *copy(struct arena *arena, struct slice text)
+static const char *dup_text(struct arena *arena, struct slice text)
 {
     return arena_strndup(arena, (const char *)text.data, text.len);
 }
@@ -443,29 +467,29 @@ static void forward_request(struct v2_proxy *proxy, struct http_request *request
         .proxy = proxy,
         .request = request,
         .began_at = loop_now(proxy->options.members.loop),
-        .method = copy(arena, http_method(request)),
+        .method = dup_text(arena, http_method(request)),
         .target = arena_printf(arena, "%.*s%s%.*s", (int)path.len, (const char *)path.data,
                                query.len > 0 ? "?" : "", (int)query.len, (const char *)query.data),
     };
-    forward->host = http_header(request, "Host", &host) ? copy(arena, host) : NULL;
+    forward->host = http_header(request, "Host", &host) ? dup_text(arena, host) : NULL;
     forward->is_repeatable =
         strcmp(forward->method, "GET") == 0 || strcmp(forward->method, "HEAD") == 0;
-    metric_add(series_of(proxy, "etcd_proxy_requests_total", labels_of(forward, "", ""),
-                         "Counter requests incoming by method.", false)
+    metric_add(find_or_add_series(proxy, "etcd_proxy_requests_total", labels_of(forward, "", ""),
+                                  "Counter requests incoming by method.", false)
                    ->metric,
                1);
-    if (!take_fields(forward)) {
-        refuse(forward, LOOP_DETECTED,
-               "proxy loop detected: a member advertises an address of this proxy");
+    if (!build_request_fields(forward)) {
+        reply_error(forward, LOOP_DETECTED,
+                    "proxy loop detected: a member advertises an address of this proxy");
         return;
     }
     forward->url_count = v2_members_urls(proxy->members, arena, &forward->urls);
     if (forward->url_count == 0) {
         count_dropped(forward, "zero_endpoints");
-        refuse(forward, 503, "zero endpoints currently available");
+        reply_error(forward, 503, "zero endpoints currently available");
         return;
     }
-    http_on_gone(request, on_client, forward);
+    http_on_gone(request, on_client_event, forward);
     send_to_next_member(forward);
 }
 
@@ -487,12 +511,13 @@ static void reply_endpoints(struct v2_proxy *proxy, struct http_request *request
     struct buf text = {0};
     if (!slice_eq_str(http_method(request), "GET")) {
         struct http_field fields[6];
-        size_t own = http_cors_fields(cors_of(proxy), request, fields);
-        fields[own++] = (struct http_field){SLICE("Allow"), SLICE("GET")};
-        fields[own++] =
+        size_t field_count = http_cors_fields(cors_of(proxy), request, fields);
+        fields[field_count++] = (struct http_field){SLICE("Allow"), SLICE("GET")};
+        fields[field_count++] =
             (struct http_field){SLICE("Content-Type"), SLICE("text/plain; charset=utf-8")};
-        fields[own++] = (struct http_field){SLICE("X-Content-Type-Options"), SLICE("nosniff")};
-        http_reply(request, 405, fields, own, SLICE("Method Not Allowed\n"));
+        fields[field_count++] =
+            (struct http_field){SLICE("X-Content-Type-Options"), SLICE("nosniff")};
+        http_reply(request, 405, fields, field_count, SLICE("Method Not Allowed\n"));
         return;
     }
     buf_append_str(&text, "{\"endpoints\":[");
@@ -528,7 +553,7 @@ static void on_request(struct http_request *request, void *ctx)
 /* ---- life cycle ------------------------------------------------------------------------------------ */
 
 /* Compatibility: clients are served after the first member list refresh, even if that has failed. */
-static void on_found(void *ctx)
+static void on_first_refresh(void *ctx)
 {
     struct v2_proxy *proxy = ctx;
     for (size_t i = 0; i < proxy->options.listener_count; i++) {
@@ -550,7 +575,7 @@ FALLIBLE v2_proxy_start(const struct v2_proxy_options *options, struct v2_proxy 
         .ctx = proxy,
     };
     proxy->options = *options;
-    proxy->options.members.found = on_found;
+    proxy->options.members.found = on_first_refresh;
     proxy->options.members.ctx = proxy;
     snprintf(proxy->via, sizeof(proxy->via), "1.1 etcd-%016" PRIx64, env_random_u64(env));
     arena_init(&proxy->arena);

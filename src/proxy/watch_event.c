@@ -7,6 +7,7 @@
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 
+/* Field numbers of etcdserverpb.WatchResponse. */
 enum {
     RESPONSE_HEADER = 1,
     RESPONSE_WATCH_ID = 2,
@@ -17,8 +18,9 @@ enum {
 /* Responses are fragmented at this size, as upstream does with its default limits: 1.5 MiB per request plus 512
  * KiB of overhead. */
 #define FRAGMENT_MAX ((size_t)2 * 1024 * 1024)
-#define HEAD_MAX ((size_t)128) /* of a message before its events */
-/* A longer message is shared if it will wait in the queue: a copy is faster, but takes more memory than a reference. */
+/* the encoded header, watch ID and fragment flag of a response */
+#define HEAD_BYTES_MAX ((size_t)128)
+/* While a client's queue is full, longer messages are queued by reference: a copy is faster, but takes more memory. */
 #define STALLED_COPY_MAX ((size_t)512)
 /* Upstream etcd cuts a response at this many revisions (watchBatchMaxRevs), but still names its current
  * revision in the header. A client that resumed after that revision would lose the remaining events. */
@@ -48,6 +50,7 @@ static bool is_wanted(const Mvccpb__Event *event, unsigned flags)
     return (flags & unwanted) == 0;
 }
 
+/* Encodes the batch's events from revision `from` on, with the filters and prev_kv setting in `flags`. */
 static struct batch_body *body_new(const struct feed_batch *batch, unsigned flags, int64_t from)
 {
     struct batch_body *body = NEW(struct batch_body);
@@ -86,6 +89,7 @@ void feed_batch_init(struct feed_batch *batch, const Etcdserverpb__WatchResponse
     }
     if (response->header != NULL) {
         Etcdserverpb__ResponseHeader header = *response->header;
+        /* The response may have been cut, so claim no revision after its last event. */
         if (batch->revision_count == UPSTREAM_BATCH_REVISIONS) {
             header.revision = batch->last;
         }
@@ -107,8 +111,9 @@ void feed_batch_fini(struct feed_batch *batch)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static void send(struct grpc_call *call, struct slice head, struct slice events,
-                 struct batch_body *body)
+/* Queues `head` followed by `events`, which lie in `body`. A small message is copied; a large one references `body`. */
+static void send_message(struct grpc_call *call, struct slice head, struct slice events,
+                         struct batch_body *body)
 {
     size_t len = head.len + events.len;
     size_t copy_max = grpc_call_queued(call) < GRPC_SEND_HIGH ? GRPC_ROOM_MAX : STALLED_COPY_MAX;
@@ -135,30 +140,33 @@ static size_t fragment_len(struct slice events)
     struct pbwire_field field;
     size_t len = 0;
     while (pbwire_next(&it, &field)) {
-        size_t with_it = (size_t)(it.next - events.data);
-        if (len > 0 && with_it + HEAD_MAX >= FRAGMENT_MAX) {
+        size_t len_with_event = (size_t)(it.next - events.data);
+        if (len > 0 && len_with_event + HEAD_BYTES_MAX >= FRAGMENT_MAX) {
             break;
         }
-        len = with_it;
+        len = len_with_event;
     }
     return len;
 }
 
 void feed_batch_send(struct feed_batch *batch, const struct receiver *receiver)
 {
+    /* the low bits: prev_kv and the filters */
     unsigned encoding = receiver->flags % RECEIVER_ENCODINGS;
-    bool is_usual = receiver->next <= batch->first;
+    /* A body with all events is cached in the batch for other receivers. One that starts later is used only once. */
+    bool wants_whole_batch = receiver->next <= batch->first;
     struct batch_body *body =
-        is_usual && batch->bodies[encoding] != NULL
+        wants_whole_batch && batch->bodies[encoding] != NULL
             ? batch->bodies[encoding]
-            : body_new(batch, encoding, is_usual ? batch->first : receiver->next);
+            : body_new(batch, encoding, wants_whole_batch ? batch->first : receiver->next);
     struct slice events = buf_slice(&body->bytes);
-    uint8_t head[HEAD_MAX];
-    ASSERT(batch->header.len + 2 * (1 + PBWIRE_VARINT_MAX) <= HEAD_MAX);
+    uint8_t head[HEAD_BYTES_MAX];
+    ASSERT(batch->header.len + 2 * (1 + PBWIRE_VARINT_MAX) <= HEAD_BYTES_MAX);
     while (events.len > 0) {
         uint8_t *at = head;
-        bool may_cut = (receiver->flags & RECEIVER_FRAGMENT) != 0 && events.len >= FRAGMENT_MAX;
-        size_t len = may_cut ? fragment_len(events) : events.len;
+        bool must_fragment =
+            (receiver->flags & RECEIVER_FRAGMENT) != 0 && events.len >= FRAGMENT_MAX;
+        size_t len = must_fragment ? fragment_len(events) : events.len;
         if (batch->header.len > 0) {
             memcpy(at, batch->header.data, batch->header.len);
             at += batch->header.len;
@@ -166,10 +174,11 @@ void feed_batch_send(struct feed_batch *batch, const struct receiver *receiver)
         at =
             receiver->id == 0 ? at : pbwire_put_uint(at, RESPONSE_WATCH_ID, (uint64_t)receiver->id);
         at = len == events.len ? at : pbwire_put_uint(at, RESPONSE_FRAGMENT, 1);
-        send(receiver->call, slice_of(head, (size_t)(at - head)), slice_of(events.data, len), body);
+        send_message(receiver->call, slice_of(head, (size_t)(at - head)),
+                     slice_of(events.data, len), body);
         events = slice_skip(events, len);
     }
-    if (is_usual) {
+    if (wants_whole_batch) {
         batch->bodies[encoding] = body;
     } else {
         body_unref(body);

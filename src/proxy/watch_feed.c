@@ -1,17 +1,24 @@
-/* A range has one up-to-date feed, which serves nearly all of its receivers, and possibly others that are still
- * replaying history.
+/* Assigns clients' watches (receivers) to watches in the cluster (feeds), and fans the events out. watch_feed.h has
+ * the invariants.
  *
- * A receiver may move to a feed that has delivered nothing at or after the receiver's `next`; by invariant 1
- * (watch_feed.h), the feed then delivers all of that. `synced` is the revision up to which a feed is known to be
- * complete. It advances with events and periodic progress notifications. Responses to progress requests do not
- * advance it, because before 3.4.25 and 3.5.8 etcd may send them ahead of events.
+ *   feed_hub ── feed_range (keys and user) ── watch_feed ── receiver
+ *                                                 └── upstream: the gRPC stream that carries the feed's watch
  *
- * After a restore, a feed may be ahead of the cluster until client/watcher.h ends it, and would skip the
- * revisions in between. So a receiver only moves to a feed whose position the cluster is known to have reached.
+ * A range has one up-to-date feed, which serves nearly all of its receivers, and possibly others that are still
+ * replaying history. Feeds with the same token share an upstream. A feed for a slow receiver gets a dedicated
+ * upstream, which can pause without delaying others.
  *
- * The cluster's watch carries the token of its first client, and the cluster cancels it when that user loses the
- * permission. So a range is per principal (logins.h): clients of different users never share a feed. If the
- * token is rejected later, the feed's other receivers continue with their own, which the cluster checks. */
+ * Rules for sharing a feed:
+ *  1. A receiver may move to a feed that has delivered nothing at or after the receiver's `next`. The feed then
+ *     delivers every event that the receiver needs.
+ *  2. `synced` is the revision up to which a feed is known to be complete. It advances with events and periodic
+ *     progress notifications, but not with responses to progress requests: before 3.4.25 and 3.5.8, etcd may send
+ *     those ahead of events.
+ *  3. A receiver only moves to a feed whose position the cluster is known to have reached. After a restore from a
+ *     snapshot, a feed may be ahead of the cluster until client/watcher.h ends it, and would skip revisions.
+ *  4. Clients of different users (principals, logins.h) never share a feed. The cluster's watch carries the token of
+ *     its first client, and the cluster cancels it when that user loses the permission. If the token is rejected
+ *     later, the feed's other receivers continue with their own, which the cluster checks. */
 #include "proxy/watch_feed.h"
 
 #include "base/digest.h"
@@ -19,13 +26,14 @@
 #include "codec/proto/pb.h"
 
 /* The maximum number of revisions by which a feed may lag for later receivers to join it. */
-#define NEAR_REVISIONS 1000
+#define JOIN_LAG_REVISIONS_MAX 1000
 #define PROGRESS_RESPONSE_ID (-1) /* the watch ID in the response to a progress request */
-/* The bytes queued for a slow client before it needs its reserve or is taken off its feed. The events themselves
- * are shared. Each rejoin costs the cluster a new watch. */
+/* The bytes that may be queued for a slow client. Beyond this, its receiver leaves the feed, unless the call gets
+ * extra room from the send reserve (net/server/send_reserve.h). The events themselves are shared. Each rejoin costs
+ * the cluster a new watch. */
 #define RECEIVER_QUEUE_MAX ((uint64_t)1024 * 1024)
 /* The maximum number of dedicated streams. Each may buffer an HTTP/2 window, usually 4 MiB. Further
- * slow receivers catch up on the shared stream, which cannot pause: they are taken off again
+ * slow receivers catch up on the shared stream, which cannot pause: they leave their feed again
  * whenever their queue is full, and what the cluster has already sent is discarded. */
 #define DEDICATED_MAX 16
 /* A feed returns to the shared stream when its dedicated stream has not paused for this long. */
@@ -48,9 +56,9 @@ struct upstream {
     struct client_watcher *watcher;
     size_t feed_count;
     mono_ns resumed_at; /* The time at which a dedicated stream was made or last resumed. */
-    bool is_shared;
-    bool is_dedicated; /* The stream has one feed, which was made for a slow receiver. */
-    bool is_paused;    /* The feed's only receiver is not writable. */
+    bool is_shared;     /* in hub->upstreams; false if dedicated, or made for oversized keys */
+    bool is_dedicated;  /* The stream has one feed, which was made for a slow receiver. */
+    bool is_paused;     /* The feed's only receiver is not writable. */
 };
 
 /* A watched key range of one principal, and the feeds that serve it. */
@@ -74,9 +82,10 @@ struct watch_feed {
     int64_t next;   /* the revision after the last event delivered; initially the start revision */
     int64_t synced; /* all events up to here are delivered; at least next - 1 */
     int64_t progress_revision; /* the highest revision in a response to a progress request */
-    int64_t target;            /* the store's newest revision when it began */
+    int64_t history_end;       /* the store's revision when the feed began; later events are live */
     uint64_t term;             /* of the last response; 0: there was none */
-    bool is_for_slow;          /* It was made for a receiver that had been taken off. */
+    /* created for a receiver that had left its feed because its client stalled */
+    bool is_for_slow_receiver;
 };
 
 struct feed_hub {
@@ -84,11 +93,12 @@ struct feed_hub {
     struct map ranges;
     uint64_t seed;
     struct map upstreams;         /* the shared ones, by token */
-    struct list idle;             /* upstreams that wait for `sweep` */
+    struct list idle;             /* upstreams that wait for `close_idle` */
     struct list resuming;         /* for `resume` */
     struct list progress_queue;   /* for `request_progress` */
     struct task request_progress; /* Sends one progress request on a stream, for all its feeds. */
-    struct task sweep;  /* Closes streams without a feed, which their own callbacks must not do. */
+    struct task
+        close_idle;     /* Closes streams without a feed, which their own callbacks must not do. */
     struct task resume; /* Resumes streams, because that delivers events to receivers. */
     size_t dedicated_count;
     /* Responds to clients' progress requests, after all feeds are updated. */
@@ -116,8 +126,8 @@ static bool range_eq(const struct map_node *node, const void *key)
            slice_eq(buf_slice(&range->principal), wanted->principal);
 }
 
-static struct feed_range *range_get(struct feed_hub *hub, struct slice key, struct slice range_end,
-                                    struct slice principal)
+static struct feed_range *range_find_or_create(struct feed_hub *hub, struct slice key,
+                                               struct slice range_end, struct slice principal)
 {
     const struct range_key wanted = {key, range_end, principal};
     uint64_t hash = hash64(hash64(hash64(hub->seed, key), range_end), principal);
@@ -152,6 +162,7 @@ static struct upstream *upstream_new(struct feed_hub *hub, struct slice token)
     struct upstream *upstream = NEW(struct upstream);
     buf_append_slice(&upstream->token, token);
     upstream->watcher = client_watcher_new(hub->proxy->client, false);
+    /* avoid members that would reject the watches */
     client_watcher_move_with_care(upstream->watcher);
     client_watcher_use_token(upstream->watcher, token);
     list_init(&upstream->idle_link);
@@ -166,10 +177,12 @@ static bool upstream_has_token(const struct map_node *node, const void *token)
                     *(const struct slice *)token);
 }
 
+/* Returns the stream for a feed: a dedicated one for a slow receiver while there are few, a separate one for
+ * oversized keys, and otherwise the token's shared stream. */
 static struct upstream *upstream_get(struct feed_hub *hub, const struct feed_range *range,
-                                     struct slice token, bool is_for_slow)
+                                     struct slice token, bool is_for_slow_receiver)
 {
-    if (is_for_slow && hub->dedicated_count < DEDICATED_MAX) {
+    if (is_for_slow_receiver && hub->dedicated_count < DEDICATED_MAX) {
         struct upstream *upstream = upstream_new(hub, token);
         upstream->is_dedicated = true;
         upstream->resumed_at = loop_now(hub->proxy->loop);
@@ -227,9 +240,9 @@ static void send_progress_requests(struct task *task)
     }
 }
 
-static void sweep(struct task *task)
+static void close_idle(struct task *task)
 {
-    struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, sweep);
+    struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, close_idle);
     for (struct list *node = list_pop(&hub->idle); node != NULL; node = list_pop(&hub->idle)) {
         struct upstream *upstream = CONTAINER_OF(node, struct upstream, idle_link);
         if (upstream->feed_count > 0) {
@@ -274,7 +287,7 @@ static void feed_detach(struct watch_feed *feed)
     client_watch_free(&feed->watch);
     if (--feed->upstream->feed_count == 0) {
         struct feed_hub *hub = feed->hub;
-        defer(hub, &hub->idle, &feed->upstream->idle_link, LOOP_CLOSE, &hub->sweep);
+        defer(hub, &hub->idle, &feed->upstream->idle_link, LOOP_CLOSE, &hub->close_idle);
     }
 }
 
@@ -286,7 +299,7 @@ static struct watch_feed *feed_new(struct feed_hub *hub, struct feed_range *rang
     feed->range = range;
     feed->next = next;
     feed->synced = next - 1;
-    feed->target = newest;
+    feed->history_end = newest;
     list_init(&feed->receivers);
     range->refs++;
     list_add_head(&range->feeds, &feed->link);
@@ -305,16 +318,18 @@ static void feed_free(struct watch_feed *feed)
     mem_free(feed);
 }
 
-/* A feed on a dedicated stream may lag by any amount, because it follows a slow client. */
-static bool is_near(const struct watch_feed *feed)
+/* Returns true if the feed has nearly caught up with the store. A feed on a dedicated stream never counts: it
+ * follows a slow client, and may lag by any amount. */
+static bool is_nearly_current(const struct watch_feed *feed)
 {
-    return !feed->upstream->is_dedicated && feed->target - feed->synced <= NEAR_REVISIONS;
+    return !feed->upstream->is_dedicated &&
+           feed->history_end - feed->synced <= JOIN_LAG_REVISIONS_MAX;
 }
 
-static void put_on(struct watch_feed *feed, struct receiver *receiver)
+static void add_to_feed(struct watch_feed *feed, struct receiver *receiver)
 {
     ASSERT(receiver->feed == NULL);
-    ASSERT(receiver->next >= feed->next); /* invariant 2 */
+    ASSERT(receiver->next >= feed->next); /* invariant 2 of watch_feed.h */
     receiver->feed = feed;
     list_add_tail(&feed->receivers, &receiver->feed_link);
     feed->receiver_count++;
@@ -322,7 +337,7 @@ static void put_on(struct watch_feed *feed, struct receiver *receiver)
     upstream_resume(feed->hub, feed->upstream); /* No receiver may wait for another. */
 }
 
-static void take_off(struct receiver *receiver)
+static void remove_from_feed(struct receiver *receiver)
 {
     struct watch_feed *feed = receiver->feed;
     receiver->term = watch_receiver_term(receiver);
@@ -332,48 +347,54 @@ static void take_off(struct receiver *receiver)
     feed->hub->receiver_count--;
 }
 
-/* Returns true if the feed's watch would not resume after a later revision than this. */
-static bool is_within(const struct watch_feed *feed, int64_t revision)
+/* Returns true if the feed's position, from which its watch would resume, is not after `revision`. */
+static bool is_at_or_before(const struct watch_feed *feed, int64_t revision)
 {
     return MAX(feed->synced, feed->progress_revision) <= revision;
 }
 
-/* Returns the highest revision that the feed takes the cluster to have reached. */
-static int64_t horizon(const struct watch_feed *feed)
+/* Returns the highest store revision of which the feed has learned, by any means. */
+static int64_t highest_seen_revision(const struct watch_feed *feed)
 {
-    return MAX(MAX(feed->synced, feed->progress_revision), feed->target);
+    return MAX(MAX(feed->synced, feed->progress_revision), feed->history_end);
 }
 
-enum arrival {
-    ARRIVAL_NEW,
-    ARRIVAL_SLOW,     /* The receiver was taken off, and its client reads again. */
-    ARRIVAL_ORPHANED, /* The receiver's feed has ended. */
+enum join_reason {
+    JOIN_NEW,
+    JOIN_AFTER_STALL,    /* The receiver left its feed, and its client reads again. */
+    JOIN_AFTER_FEED_END, /* The receiver's feed has ended. */
 };
 
-static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t newest,
-                      enum arrival arrival)
+/* Adds the receiver to a feed of its range that it can join without missing an event, or else to a new feed.
+ * `newest` is a revision that the cluster is known to have reached. */
+static void join_or_create_feed(struct feed_hub *hub, struct receiver *receiver, int64_t newest,
+                                enum join_reason join_reason)
 {
-    bool is_established = arrival != ARRIVAL_NEW && receiver->has_begun;
+    bool is_established = join_reason != JOIN_NEW && receiver->is_start_reached;
     unsigned searched = 0;
     LIST_FOR_EACH (&receiver->range->feeds, node) {
         struct watch_feed *feed = CONTAINER_OF(node, struct watch_feed, link);
         if (++searched > FEEDS_SEARCHED_MAX) {
             break;
         }
-        if (!is_within(feed, MAX(newest, receiver->next - 1)) ||
-            (arrival == ARRIVAL_SLOW && receiver->next - 1 > horizon(feed))) {
-            continue; /* A restore may lie between the feed and the receiver. */
+        /* Skip a feed that is ahead of the cluster, or that has never seen the revision at which a stalled receiver
+         * left. A restore may lie between the two. */
+        if (!is_at_or_before(feed, MAX(newest, receiver->next - 1)) ||
+            (join_reason == JOIN_AFTER_STALL && receiver->next - 1 > highest_seen_revision(feed))) {
+            continue; /* rule 3 */
         }
-        if (receiver->next == feed->next || (receiver->next > feed->next && is_near(feed))) {
-            put_on(feed, receiver);
+        /* Rule 1: join a feed at the same position, or an earlier one that will soon catch up. */
+        if (receiver->next == feed->next ||
+            (receiver->next > feed->next && is_nearly_current(feed))) {
+            add_to_feed(feed, receiver);
             return;
         }
     }
     struct watch_feed *feed = feed_new(hub, receiver->range, receiver->next, newest);
-    feed->is_for_slow = arrival == ARRIVAL_SLOW;
-    feed_attach(feed, upstream_get(hub, feed->range, receiver->token, feed->is_for_slow),
+    feed->is_for_slow_receiver = join_reason == JOIN_AFTER_STALL;
+    feed_attach(feed, upstream_get(hub, feed->range, receiver->token, feed->is_for_slow_receiver),
                 is_established);
-    put_on(feed, receiver);
+    add_to_feed(feed, receiver);
 }
 
 /* Merges two feeds that have delivered the same events. */
@@ -381,29 +402,33 @@ static void merge(struct watch_feed *from, struct watch_feed *to)
 {
     LIST_FOR_EACH (&from->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
-        take_off(receiver);
+        remove_from_feed(receiver);
         receiver->next = MAX(receiver->next, from->synced + 1);
-        put_on(to, receiver);
+        add_to_feed(to, receiver);
     }
     feed_free(from);
 }
 
 /* Called after a feed has advanced. If it is level with another feed, the one with fewer receivers is merged
  * into the other. A feed without receivers is freed. */
-static void settle(struct watch_feed *feed)
+static void merge_or_free(struct watch_feed *feed)
 {
     struct watch_feed *other = NULL;
     unsigned searched = 0;
     list_del(&feed->link);
     list_add_head(&feed->range->feeds, &feed->link);
     LIST_FOR_EACH (&feed->range->feeds, node) {
-        struct watch_feed *one = CONTAINER_OF(node, struct watch_feed, link);
+        struct watch_feed *candidate = CONTAINER_OF(node, struct watch_feed, link);
         if (++searched > FEEDS_SEARCHED_MAX) {
             break;
         }
-        if (one != feed && feed->synced + 1 >= one->next && one->synced + 1 >= feed->next &&
-            is_within(one, horizon(feed)) && is_within(feed, horizon(one))) {
-            other = one;
+        /* Two feeds are level if each is complete up to the last event of the other (rule 1), and neither is ahead
+         * of the revisions that the other has seen (rule 3). */
+        if (candidate != feed && feed->synced + 1 >= candidate->next &&
+            candidate->synced + 1 >= feed->next &&
+            is_at_or_before(candidate, highest_seen_revision(feed)) &&
+            is_at_or_before(feed, highest_seen_revision(candidate))) {
+            other = candidate;
         }
     }
     if (other != NULL && feed->receiver_count <= other->receiver_count) {
@@ -427,8 +452,9 @@ static void strip_keys(struct slice prefix, const Etcdserverpb__WatchResponse *r
     }
 }
 
-/* Pauses a dedicated stream for its only receiver, or gives it up when it is no longer needed. */
-static void pace_dedicated(struct watch_feed *feed)
+/* Pauses a dedicated stream while its only receiver cannot take more. Moves the feed back to the shared stream once
+ * the dedicated one has not paused for DEDICATED_IDLE_NS. */
+static void pause_or_leave_dedicated(struct watch_feed *feed)
 {
     struct feed_hub *hub = feed->hub;
     struct upstream *upstream = feed->upstream;
@@ -439,23 +465,25 @@ static void pace_dedicated(struct watch_feed *feed)
     if (feed->receiver_count == 1 && !grpc_call_writable(first->call)) {
         upstream->is_paused = true;
         client_watcher_pause(upstream->watcher, true);
-        proxy__watch_waits(first);
+        proxy__watch_wait_for_client(first);
     } else if (loop_now(hub->proxy->loop) - upstream->resumed_at >= DEDICATED_IDLE_NS) {
         feed_detach(feed);
         feed_attach(feed, upstream_get(hub, feed->range, buf_slice(&upstream->token), false), true);
     }
 }
 
-/* The proxy does not learn of compactions, so it uses the reserve whenever a live event would be left to the history. */
-static bool has_room(const struct watch_feed *feed, const struct receiver *receiver,
-                     const struct feed_batch *batch)
+/* Returns true if the batch may be queued for the receiver. Beyond RECEIVER_QUEUE_MAX, live events on a shared
+ * stream draw on the send reserve: a receiver that left would have to fetch them later, and the proxy cannot know
+ * whether they will be compacted by then. */
+static bool admit_batch(const struct watch_feed *feed, const struct receiver *receiver,
+                        const struct feed_batch *batch)
 {
-    bool is_history = batch->last <= feed->target;
+    bool is_history = batch->last <= feed->history_end;
     if (grpc_call_writable(receiver->call)) {
         return true;
     }
     /* History for one receiver shares no memory, so it is queued only for a client that has shown that it reads. */
-    if (is_history && feed->receiver_count == 1 && !feed->is_for_slow) {
+    if (is_history && feed->receiver_count == 1 && !feed->is_for_slow_receiver) {
         return false;
     }
     return grpc_call_queued(receiver->call) < RECEIVER_QUEUE_MAX ||
@@ -463,10 +491,11 @@ static bool has_room(const struct watch_feed *feed, const struct receiver *recei
             grpc_call_take_reserve(receiver->call, *receiver->responses));
 }
 
+/* Sends a response's events to each receiver that needs them. A receiver without room for them leaves the feed. */
 static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
     struct feed_batch batch;
-    /* A pending progress response would be out of date after these events. */
+    /* Respond to pending progress requests first: these events would make the responses out of date. */
     if (!list_empty(&feed->hub->report_progress.link)) {
         loop_task_remove(&feed->hub->report_progress);
         proxy__watch_progress(feed->hub->proxy);
@@ -479,13 +508,13 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
         if (receiver->next > batch.last) {
             continue;
         }
-        receiver->has_begun = true;
-        if (!has_room(feed, receiver, &batch)) {
-            take_off(receiver); /* until there is room, and feed_hub_rejoin() */
-            proxy__watch_waits(receiver);
+        receiver->is_start_reached = true;
+        if (!admit_batch(feed, receiver, &batch)) {
+            remove_from_feed(receiver); /* until there is room, and feed_hub_rejoin() */
+            proxy__watch_wait_for_client(receiver);
             continue;
         }
-        proxy__watch_served(receiver);
+        proxy__watch_end_rejoin(receiver);
         feed_batch_send(&batch, receiver);
         *receiver->responses += batch.revision_count;
         receiver->next = batch.last + 1;
@@ -493,10 +522,11 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
     feed->next = MAX(feed->next, batch.last + 1);
     feed->synced = MAX(feed->synced, batch.last);
     feed_batch_fini(&batch);
-    pace_dedicated(feed);
-    settle(feed);
+    pause_or_leave_dedicated(feed);
+    merge_or_free(feed);
 }
 
+/* Records a response to a progress request, or forwards a periodic notification to the receivers that want it. */
 static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
     struct feed_hub *hub = feed->hub;
@@ -509,17 +539,17 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
     feed->synced = MAX(feed->synced, revision);
     LIST_FOR_EACH (&feed->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
-        proxy__watch_served(receiver);
+        proxy__watch_end_rejoin(receiver);
         if ((receiver->flags & RECEIVER_PROGRESS) != 0 && receiver->next <= revision + 1) {
-            Etcdserverpb__WatchResponse note;
-            etcdserverpb__watch_response__init(&note);
-            note.header = response->header;
-            note.watch_id = receiver->id;
-            watch_send(receiver->call, &note);
+            Etcdserverpb__WatchResponse notification;
+            etcdserverpb__watch_response__init(&notification);
+            notification.header = response->header;
+            notification.watch_id = receiver->id;
+            watch_send(receiver->call, &notification);
         }
     }
-    pace_dedicated(feed);
-    settle(feed);
+    pause_or_leave_dedicated(feed);
+    merge_or_free(feed);
 }
 
 /* Handles the end of the feed's watch. Receivers that cannot continue are canceled, and the others move to
@@ -531,26 +561,28 @@ static void on_end(struct watch_feed *feed, const struct client_watch_update *up
     const char *reason = update->response->cancel_reason;
     reason = reason == NULL || reason[0] == 0 ? update->error : reason;
     bool is_restored = strcmp(update->error, CLIENT_WATCH_RESTORED) == 0;
-    struct list left;
-    list_init(&left);
+    struct list survivors;
+    list_init(&survivors);
     LIST_FOR_EACH (&feed->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
-        bool is_over = compacted != 0
-                           ? receiver->next <= MAX(feed->next, compacted - 1)
-                           : slice_eq(receiver->token, buf_slice(&feed->upstream->token));
-        take_off(receiver);
-        if (is_over || is_restored) {
+        /* After a compaction, cancel the receivers that need a compacted revision or are at the feed's own position.
+         * After another failure, cancel those whose token the feed has used. */
+        bool must_cancel = compacted != 0
+                               ? receiver->next <= MAX(feed->next, compacted - 1)
+                               : slice_eq(receiver->token, buf_slice(&feed->upstream->token));
+        remove_from_feed(receiver);
+        if (must_cancel || is_restored) {
             range_unref(hub, receiver->range);
             receiver->range = NULL;
             proxy__watch_ended(receiver, compacted, compacted != 0 ? "" : reason);
         } else {
-            list_add_tail(&left, &receiver->feed_link);
+            list_add_tail(&survivors, &receiver->feed_link);
         }
     }
-    list_del(&feed->link); /* so that find_feed() does not choose it */
-    for (struct list *node = list_pop(&left); node != NULL; node = list_pop(&left)) {
+    list_del(&feed->link); /* so that join_or_create_feed() does not choose it */
+    for (struct list *node = list_pop(&survivors); node != NULL; node = list_pop(&survivors)) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
-        find_feed(hub, receiver, feed->target, ARRIVAL_ORPHANED);
+        join_or_create_feed(hub, receiver, feed->history_end, JOIN_AFTER_FEED_END);
     }
     feed_free(feed);
 }
@@ -581,17 +613,18 @@ void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice
                    struct slice range_end, int64_t next, int64_t newest)
 {
     ASSERT(next > 0);
+    /* The principal is the cluster ID followed by the user. */
     struct buf principal = {0};
     put_le64(buf_extend(&principal, 8), receiver->cluster_id); /* Users are per cluster. */
     logins_principal(hub->proxy->logins, receiver->token, &principal);
-    receiver->range = range_get(hub, key, range_end, buf_slice(&principal));
+    receiver->range = range_find_or_create(hub, key, range_end, buf_slice(&principal));
     buf_fini(&principal);
     receiver->range->refs++;
     receiver->next = next;
-    receiver->has_begun = next - 1 <= newest;
+    receiver->is_start_reached = next - 1 <= newest;
     receiver->feed = NULL;
     list_init(&receiver->feed_link);
-    find_feed(hub, receiver, newest, ARRIVAL_NEW);
+    join_or_create_feed(hub, receiver, newest, JOIN_NEW);
 }
 
 void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver)
@@ -601,6 +634,7 @@ void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver)
         upstream_resume(hub, receiver->feed->upstream);
         return;
     }
+    /* Estimate the store's revision from the other feeds of the range. */
     unsigned searched = 0;
     LIST_FOR_EACH (&receiver->range->feeds, node) {
         if (++searched > FEEDS_SEARCHED_MAX) {
@@ -608,7 +642,7 @@ void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver)
         }
         newest = MAX(newest, CONTAINER_OF(node, struct watch_feed, link)->synced);
     }
-    find_feed(hub, receiver, newest, ARRIVAL_SLOW);
+    join_or_create_feed(hub, receiver, newest, JOIN_AFTER_STALL);
 }
 
 void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver)
@@ -618,7 +652,7 @@ void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver)
         return;
     }
     if (feed != NULL) {
-        take_off(receiver);
+        remove_from_feed(receiver);
         if (feed->receiver_count == 0) {
             feed_free(feed);
         }
@@ -639,7 +673,9 @@ void watch_receiver_request_progress(const struct receiver *receiver)
 int64_t watch_receiver_revision(const struct receiver *receiver)
 {
     const struct watch_feed *feed = receiver->feed;
-    if (feed == NULL || (!receiver->has_begun && feed->progress_revision < receiver->next - 1)) {
+    /* A watch that starts at a future revision has no progress until the cluster has reached its start. */
+    if (feed == NULL ||
+        (!receiver->is_start_reached && feed->progress_revision < receiver->next - 1)) {
         return 0;
     }
     return MAX(MAX(feed->synced, feed->progress_revision), receiver->next - 1);
@@ -653,7 +689,7 @@ uint64_t watch_receiver_term(const struct receiver *receiver)
 
 /* ---- the hub --------------------------------------------------------------------------------- */
 
-static void collect(void *ctx)
+static void collect_metrics(void *ctx)
 {
     struct feed_hub *hub = ctx;
     metric_set(hub->coalescing, (double)(hub->receiver_count - hub->feed_count));
@@ -670,13 +706,13 @@ struct feed_hub *feed_hub_new(struct grpc_proxy *proxy)
     list_init(&hub->resuming);
     list_init(&hub->progress_queue);
     task_init(&hub->request_progress, send_progress_requests);
-    task_init(&hub->sweep, sweep);
+    task_init(&hub->close_idle, close_idle);
     task_init(&hub->resume, resume_upstreams);
     task_init(&hub->report_progress, report_progress);
     hub->coalescing = metrics_gauge(proxy->metrics, "etcd_grpc_proxy_watchers_coalescing_total",
                                     "Total number of current watchers coalescing", "");
     hub->events = metrics_counter(proxy->metrics, "etcd_grpc_proxy_events_coalescing_total",
                                   "Total number of events coalescing", "");
-    metrics_on_collect(proxy->metrics, collect, hub);
+    metrics_on_collect(proxy->metrics, collect_metrics, hub);
     return hub;
 }

@@ -5,7 +5,7 @@
  *
  * A receiver joins the running feed if that has not passed its start revision. A receiver that needs older events
  * gets a new feed, and moves to the running one as soon as it can miss nothing. A receiver whose client does not read
- * is taken off its feed, so that it delays no others and holds no memory. When the client reads again, the receiver
+ * is removed from its feed, so that it delays no others and holds no memory. When the client reads again, the receiver
  * resumes on a feed with a dedicated stream, which pauses for it. So the cluster sends the history once, at the
  * client's pace.
  *
@@ -40,22 +40,22 @@ enum receiver_flags {
 struct receiver {
     /* Set by the stream. */
     struct grpc_call *call;
-    uint64_t *responses; /* of that call, for grpc_call_take_reserve() */
+    uint64_t *responses; /* the call's count of revisions sent, for grpc_call_take_reserve() */
     struct slice token;  /* of its client; borrowed */
     int64_t id;          /* of the watch, in that call */
-    uint64_t cluster_id; /* that has created the watch */
+    uint64_t cluster_id; /* of the cluster in which the watch was created */
     unsigned flags;
-    struct list link;
-    struct map_node node;
+    struct list link;      /* in the stream's list of receivers */
+    struct map_node node;  /* in the stream's map by ID */
     struct list wait_link; /* on the stream's list of those that wait for the client to read */
     bool is_rejoining;     /* it has rejoined a feed, which has delivered nothing to it yet */
     /* Set by the hub. */
     struct feed_range *range;
-    struct watch_feed *feed; /* NULL: taken off */
+    struct watch_feed *feed; /* NULL: removed, because its client has stalled */
     struct list feed_link;
-    int64_t next;
-    uint64_t term;  /* the highest Raft term of the feeds that it has left */
-    bool has_begun; /* The cluster is known to have reached the revision before `next`. */
+    int64_t next;          /* the first revision that it has not received */
+    uint64_t term;         /* the highest Raft term of the feeds that it has left */
+    bool is_start_reached; /* The cluster is known to have reached the revision before `next`. */
 };
 
 struct feed_hub *feed_hub_new(struct grpc_proxy *proxy);
@@ -65,15 +65,15 @@ struct feed_hub *feed_hub_new(struct grpc_proxy *proxy);
  * events. */
 void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice key,
                    struct slice range_end, int64_t next, int64_t newest);
-/* Call it after proxy__watch_waits(), when the receiver's client is writable again. Puts the receiver back on a feed if it was
- * taken off, or resumes the feed that has paused for it. */
+/* Puts the receiver back on a feed if it was removed, or resumes the feed that has paused for it. Call it after
+ * proxy__watch_wait_for_client(), when the receiver's client is writable again. */
 void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver);
-/* Safe when it never joined. */
+/* Removes the receiver from its feed and range. Safe if it never joined. */
 void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver);
 /* Requests the progress of the receiver's feed from the cluster. proxy__watch_progress() is called on the
  * response. The calls of one event-loop iteration share one request on each of the cluster's streams. */
 void watch_receiver_request_progress(const struct receiver *receiver);
-/* Returns the revision up to which the receiver has all events, or 0 if it was taken off or the cluster is not
+/* Returns the revision up to which the receiver has all events, or 0 if it has no feed or the cluster is not
  * known to have reached its start. */
 int64_t watch_receiver_revision(const struct receiver *receiver);
 /* Returns the Raft term that the cluster has last reported for the receiver's watch, or 0. */
@@ -83,10 +83,10 @@ uint64_t watch_receiver_term(const struct receiver *receiver);
 
 /* Cancels a watch that was compacted or rejected, and frees the receiver, which the hub has released. */
 void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, const char *reason);
-/* The receiver was taken off, or its feed has paused for it. */
-void proxy__watch_waits(struct receiver *receiver);
-/* The receiver's feed has delivered events or a progress notification. */
-void proxy__watch_served(struct receiver *receiver);
+/* Queues the receiver for feed_hub_rejoin(): it has left its feed, or the feed has paused for it. */
+void proxy__watch_wait_for_client(struct receiver *receiver);
+/* Frees the receiver's place among those that are rejoining, if it has one. The hub calls it on each delivery. */
+void proxy__watch_end_rejoin(struct receiver *receiver);
 /* The progress of some feeds has advanced, so pending progress requests may be complete. */
 void proxy__watch_progress(struct grpc_proxy *proxy);
 

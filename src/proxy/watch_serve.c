@@ -1,10 +1,18 @@
-/* etcdserverpb.Watch in the proxy: serves one client's stream of watches from the shared feeds (watch_feed.h).
+/* etcdserverpb.Watch in the proxy: serves one client's stream of watches from the shared feeds. Each watch is a
+ * `struct receiver` on a feed (watch_feed.h).
  *
- * Before a watch is created, a count-only Range request with the client's token (the check) verifies the
- * permission. It also returns the store's revision, after which a watch without a start revision begins. Clients
- * match responses to requests by order, so the stream's input pauses while a check is in flight.
+ * Creating a watch. A count-only Range request with the client's token (the check) first verifies the permission. It
+ * also returns the store's revision, after which a watch without a start revision begins. Clients match responses to
+ * requests by order, so the stream's input pauses while a check is in flight.
  *
- * Invariants: "created" precedes every event of its watch, and nothing follows "canceled". */
+ * Slow clients. While the client does not read, its receivers leave their feeds and queue in `waiting`. When it
+ * reads again, rejoin_waiting() puts them back, at most REJOINING_MAX at a time.
+ *
+ * Progress requests. The request is forwarded for each receiver's feed, and repeated every PROGRESS_RETRY_NS until
+ * respond_with_progress() can respond. A stream without watches gets the revision from a check instead.
+ *
+ * Invariants: "created" precedes every event of its watch, and nothing follows "canceled". The stream is never freed
+ * while a check is in flight: the check is aborted, and on_checked() ends the stream. */
 #include "proxy/watch_feed.h"
 
 #include "base/mem.h"
@@ -13,15 +21,14 @@
 #include "proxy/leader_watch.h"
 
 #define ID_NONE (-1)
-#define OTHER_TOKEN "the cluster requires a new auth token"
+#define NEW_TOKEN_MESSAGE "the cluster requires a new auth token"
 /* A linearizable check is repeated as a serializable one after this time, because a member creates watches without
  * a quorum. */
 #define QUORUM_WAIT_NS (1500 * NS_PER_MS)
 #define PROGRESS_RETRY_NS (100 * NS_PER_MS)
 #define WATCH_URGENCY 2 /* RFC 9218: ahead of bulk responses, as at a member */
-/* Watches of one stream that have returned to a feed and wait for their first events; the next ones
- * follow as these arrive. If all returned together, most would be taken off again before their turn,
- * each time the stream's queue fills. */
+/* The maximum number of a stream's watches that have rejoined a feed and still wait for their first events. If all
+ * rejoined together, the stream's queue would fill, and most would leave again without having received anything. */
 #define REJOINING_MAX 256
 
 struct watch_call {
@@ -31,11 +38,11 @@ struct watch_call {
     struct grpc_metadata metadata[CLIENT_METADATA_OWN_MAX];
     size_t metadata_count;
     struct list receivers;
-    uint64_t responses;  /* for grpc_call_take_reserve() */
-    struct list waiting; /* receivers that need feed_hub_rejoin(), oldest first */
-    unsigned rejoining_count;
+    uint64_t responses;       /* revisions sent so far, for grpc_call_take_reserve() */
+    struct list waiting;      /* receivers that need feed_hub_rejoin(), oldest first */
+    unsigned rejoining_count; /* receivers with is_rejoining */
     struct task rejoin;
-    struct map ids;
+    struct map ids; /* watch ID -> struct receiver */
     int64_t next_id;
     Etcdserverpb__ResponseHeader header; /* the last header received from the cluster */
     struct list progress_link; /* on proxy->progress_waiters while a progress request is pending */
@@ -44,14 +51,15 @@ struct watch_call {
     /* The check for the watch that is being created. */
     struct client_call check;
     struct buf check_request;
-    struct arena arena; /* its request */
+    struct arena arena; /* holds the client's current request */
     /* NULL: the check only fetches the revision for a progress request */
     Etcdserverpb__WatchCreateRequest *create;
     bool is_checking;
-    bool needs_quorum; /* The check is linearizable. */
+    bool is_linearizable; /* of the check in flight */
+    /* ends the stream if it requires a leader and there is none */
     struct leader_dependent leader;
-    /* See end_soon(). */
-    struct task ending;
+    /* See schedule_end(). */
+    struct task end_task;
     uint32_t end_status;
     char *end_message; /* NULL: the stream continues */
 };
@@ -68,19 +76,19 @@ static bool id_eq(const struct map_node *node, const void *key)
     return CONTAINER_OF_CONST(node, struct receiver, node)->id == *(const int64_t *)key;
 }
 
-static struct receiver *find(const struct watch_call *w, int64_t id)
+static struct receiver *find_receiver(const struct watch_call *w, int64_t id)
 {
     struct map_node *node = map_find(&w->ids, id_hash(id), id_eq, &id);
     return node == NULL ? NULL : CONTAINER_OF(node, struct receiver, node);
 }
 
-/* Compatibility: 0 lets the server choose; it passes over those that clients have chosen. */
+/* Returns the ID for a new watch. As upstream, 0 requests the next ID that is not in use. */
 static int64_t choose_id(struct watch_call *w, int64_t wanted)
 {
     if (wanted != 0) {
         return wanted;
     }
-    while (find(w, w->next_id) != NULL) {
+    while (find_receiver(w, w->next_id) != NULL) {
         w->next_id++;
     }
     return w->next_id++;
@@ -88,7 +96,7 @@ static int64_t choose_id(struct watch_call *w, int64_t wanted)
 
 static void receiver_free(struct watch_call *w, struct receiver *receiver)
 {
-    proxy__watch_served(receiver);
+    proxy__watch_end_rejoin(receiver);
     list_del(&receiver->wait_link);
     feed_hub_leave(w->proxy->watches, receiver);
     map_remove(&w->ids, &receiver->node);
@@ -100,7 +108,7 @@ static void receiver_free(struct watch_call *w, struct receiver *receiver)
 
 static void stream_free(struct watch_call *w)
 {
-    loop_task_remove(&w->ending);
+    loop_task_remove(&w->end_task);
     leader_dependent_fini(&w->leader);
     mem_free(w->end_message);
     LIST_FOR_EACH (&w->receivers, node) {
@@ -123,9 +131,9 @@ static void end_stream(struct watch_call *w, uint32_t status, const char *messag
     mem_free(copy);
 }
 
-static void on_ending(struct task *task)
+static void on_end_task(struct task *task)
 {
-    struct watch_call *w = CONTAINER_OF(task, struct watch_call, ending);
+    struct watch_call *w = CONTAINER_OF(task, struct watch_call, end_task);
     if (w->is_checking) {
         client_call_abort(&w->check); /* on_checked() ends it */
     } else {
@@ -135,19 +143,19 @@ static void on_ending(struct task *task)
 
 /* Ends the stream from the loop: the hub may be iterating over its receivers, or a check may be in flight. The first
  * cause is reported. */
-static void end_soon(struct watch_call *w, uint32_t status, const char *message)
+static void schedule_end(struct watch_call *w, uint32_t status, const char *message)
 {
     if (w->end_message == NULL) {
         w->end_status = status;
         w->end_message = mem_strdup(message);
-        loop_task_add(w->proxy->loop, LOOP_STEP, &w->ending);
+        loop_task_add(w->proxy->loop, LOOP_STEP, &w->end_task);
     }
 }
 
 static void watch_call_on_leader_lost(struct leader_dependent *leader)
 {
-    end_soon(CONTAINER_OF(leader, struct watch_call, leader), GRPC_UNAVAILABLE,
-             status_text(STATUS_NO_LEADER));
+    schedule_end(CONTAINER_OF(leader, struct watch_call, leader), GRPC_UNAVAILABLE,
+                 status_text(STATUS_NO_LEADER));
 }
 
 static void rejoin_waiting(struct task *task)
@@ -166,7 +174,7 @@ static void rejoin_waiting(struct task *task)
 static void on_start(struct grpc_call *call)
 {
     struct watch_call *w = NEW(struct watch_call);
-    task_init(&w->ending, on_ending);
+    task_init(&w->end_task, on_end_task);
     task_init(&w->rejoin, rejoin_waiting);
     proxy__started(call);
     w->proxy = proxy__of(call);
@@ -186,8 +194,8 @@ static void on_start(struct grpc_call *call)
 
 /* ---- creating a watch -------------------------------------------------------------------------- */
 
-/* A response that the proxy makes must not have an older term than the events before it: clients take that
- * for a stale member. */
+/* Raises the term in the proxy's own responses to that of the receiver's events. Clients take an older term for a
+ * sign of a stale member. */
 static void update_term(struct watch_call *w, const struct receiver *receiver)
 {
     uint64_t term = watch_receiver_term(receiver);
@@ -202,7 +210,8 @@ static Etcdserverpb__ResponseHeader header_at(const struct watch_call *w, int64_
     return header;
 }
 
-static void refuse(struct watch_call *w, const char *reason)
+/* Rejects a create request as upstream does, with a response that is both "created" and "canceled". */
+static void reject_create(struct watch_call *w, const char *reason)
 {
     Etcdserverpb__WatchResponse response;
     Etcdserverpb__ResponseHeader header = header_at(w, 0);
@@ -244,6 +253,7 @@ static void send_progress(struct watch_call *w, int64_t id, Etcdserverpb__Respon
     watch_send(w->call, &response);
 }
 
+/* After a successful check, sends "created" and adds the new watch to a feed. */
 static void begin_watch(struct watch_call *w, Etcdserverpb__ResponseHeader *header)
 {
     const Etcdserverpb__WatchCreateRequest *create = w->create;
@@ -271,7 +281,7 @@ static void begin_watch(struct watch_call *w, Etcdserverpb__ResponseHeader *head
 
 /* A rejection, such as a missing permission, cancels only the new watch. If the cluster is unavailable, the
  * stream ends, and its client opens another. */
-static void check_failed(struct watch_call *w, const struct client_result *result)
+static void on_check_failed(struct watch_call *w, const struct client_result *result)
 {
     struct buf reason = {0};
     if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED ||
@@ -281,13 +291,13 @@ static void check_failed(struct watch_call *w, const struct client_result *resul
     }
     client_error_format(result->status, result->message, &reason);
     if (w->create != NULL) {
-        refuse(w, buf_cstr(&reason));
+        reject_create(w, buf_cstr(&reason));
     }
     buf_fini(&reason);
     grpc_call_pause(w->call, !grpc_call_writable(w->call));
 }
 
-static void start_check(struct watch_call *w, bool needs_quorum);
+static void start_check(struct watch_call *w, bool is_linearizable);
 
 static void on_checked(struct client_call *check, const struct client_result *result,
                        struct slice reply)
@@ -300,12 +310,13 @@ static void on_checked(struct client_call *check, const struct client_result *re
         end_stream(w, GRPC_CANCELED, "");
     } else if (w->end_message != NULL) {
         end_stream(w, w->end_status, w->end_message);
-    } else if (w->needs_quorum &&
+    } else if (w->is_linearizable &&
                (result->status == GRPC_DEADLINE_EXCEEDED || result->status == GRPC_UNAVAILABLE)) {
+        /* The cluster seems to have no quorum. Use serializable checks, now and for a while on all streams. */
         w->proxy->lacks_quorum_until = loop_now(w->proxy->loop) + 2 * QUORUM_WAIT_NS;
         start_check(w, false);
     } else if (result->status != GRPC_OK) {
-        check_failed(w, result);
+        on_check_failed(w, result);
     } else if (pb_decode_limits(&w->arena, &etcdserverpb__range_response__descriptor, reply,
                                 CLIENT_REPLY_LIMITS, &range, &why) != ERR_OK ||
                range->header == NULL || range->header->revision < 0 ||
@@ -322,8 +333,9 @@ static void on_checked(struct client_call *check, const struct client_result *re
     }
 }
 
-/* Without a token, the check only shows whether one is required, so it counts a single key, which is faster. */
-static void start_check(struct watch_call *w, bool needs_quorum)
+/* Sends the check, and pauses the client's input. Without a token, the check only shows whether one is required, so
+ * it counts a single key, which is faster. */
+static void start_check(struct watch_call *w, bool is_linearizable)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const Etcdserverpb__WatchCreateRequest *create = w->create;
@@ -332,51 +344,53 @@ static void start_check(struct watch_call *w, bool needs_quorum)
         range.range_end = create->range_end;
     }
     range.limit = 1;
-    range.serializable = !needs_quorum;
+    range.serializable = !is_linearizable;
     range.count_only = true;
     buf_reset(&w->check_request);
     pb_encode(&range, &w->check_request);
     w->check = (struct client_call){
         CLIENT_CALL_OF(METHOD_RANGE),
         .request = buf_slice(&w->check_request),
-        .deadline =
-            needs_quorum ? loop_now(w->proxy->loop) + QUORUM_WAIT_NS : grpc_call_deadline(w->call),
+        .deadline = is_linearizable ? loop_now(w->proxy->loop) + QUORUM_WAIT_NS
+                                    : grpc_call_deadline(w->call),
         .metadata = w->metadata,
         .metadata_count = w->metadata_count,
         .done = on_checked,
         .ctx = w,
     };
     w->is_checking = true;
-    w->needs_quorum = needs_quorum;
+    w->is_linearizable = is_linearizable;
     grpc_call_pause(w->call, true);
     client_call_start(w->proxy->client, &w->check);
 }
 
-/* A watch from now on begins after every acknowledged write, whichever member responds. */
-static void check(struct watch_call *w)
+/* Starts the check. For a watch without a start revision it is linearizable, so that the watch begins after every
+ * acknowledged write even if a lagging member responds. With a single endpoint, or without a quorum, it is
+ * serializable. */
+static void begin_check(struct watch_call *w)
 {
     bool is_from_now = w->create == NULL || w->create->start_revision <= 0;
-    start_check(w, is_from_now && w->proxy->has_several &&
+    start_check(w, is_from_now && w->proxy->can_fail_over &&
                        loop_now(w->proxy->loop) >= w->proxy->lacks_quorum_until);
 }
 
-static bool is_empty(struct slice key, struct slice range_end)
+static bool is_empty_range(struct slice key, struct slice range_end)
 {
     bool has_end = range_end.len > 0 && !slice_eq(range_end, SLICE("\0"));
     return has_end && slice_cmp(range_end, key) <= 0;
 }
 
-static void create(struct watch_call *w, Etcdserverpb__WatchCreateRequest *request)
+static void on_create_request(struct watch_call *w, Etcdserverpb__WatchCreateRequest *request)
 {
     if (request->key.len == 0) {
         request->key = pb_binary(SLICE("\0")); /* as upstream */
     }
-    if (is_empty(pb_bytes(request->key), pb_bytes(request->range_end))) {
-        refuse(w, "mvcc: watcher range is empty");
+    if (is_empty_range(pb_bytes(request->key), pb_bytes(request->range_end))) {
+        reject_create(w, "mvcc: watcher range is empty");
     } else if (request->start_revision < 0) {
-        refuse(w, status_text(STATUS_COMPACTED));
-    } else if (request->watch_id != 0 && find(w, request->watch_id) != NULL) {
-        refuse(w, "mvcc: duplicate watch ID provided on the WatchStream");
+        reject_create(w, status_text(STATUS_COMPACTED));
+    } else if (request->watch_id != 0 && find_receiver(w, request->watch_id) != NULL) {
+        reject_create(w, "mvcc: duplicate watch ID provided on the WatchStream");
     } else {
         /* The decoded keys point into a message that is freed when its handler returns. */
         request->key = pb_binary(
@@ -386,15 +400,15 @@ static void create(struct watch_call *w, Etcdserverpb__WatchCreateRequest *reque
                      request->range_end.len));
         rewrite_range(&w->arena, w->proxy->rewriting.prefix, &request->key, &request->range_end);
         w->create = request;
-        check(w);
+        begin_check(w);
     }
 }
 
 /* ---- the other requests ---------------------------------------------------------------------- */
 
-static void cancel(struct watch_call *w, int64_t id)
+static void on_cancel_request(struct watch_call *w, int64_t id)
 {
-    struct receiver *receiver = find(w, id);
+    struct receiver *receiver = find_receiver(w, id);
     Etcdserverpb__WatchResponse response;
     etcdserverpb__watch_response__init(&response);
     if (receiver == NULL) {
@@ -441,12 +455,13 @@ static void on_progress_request(struct watch_call *w)
     struct grpc_proxy *proxy = w->proxy;
     if (list_empty(&w->receivers)) {
         w->create = NULL;
-        check(w);
+        begin_check(w);
         return;
     }
     w->must_request_again = !list_empty(&w->progress_link);
     if (w->must_request_again) {
-        return; /* The response in flight may predate a write that the client has seen since. */
+        /* Request again later: the response in flight may predate a write that the client has seen. */
+        return;
     }
     w->progress_requested_at = loop_now(proxy->loop);
     request_progress(w);
@@ -461,27 +476,30 @@ static void on_progress_request(struct watch_call *w)
  * of a response for the stream, so that revision must not precede any watch's start or last event. */
 static bool respond_with_progress(struct watch_call *w)
 {
+    /* the revision up to which all watches are complete; 0: unknown */
     int64_t synced = INT64_MAX;
-    int64_t passed = 0;
+    int64_t highest_position = 0; /* the latest start or last event of any watch */
     LIST_FOR_EACH (&w->receivers, node) {
         const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
-        int64_t one = watch_receiver_revision(receiver);
+        int64_t revision = watch_receiver_revision(receiver);
         update_term(w, receiver);
-        synced = MIN(one, synced);
-        passed = MAX(receiver->next - 1, passed);
+        synced = MIN(revision, synced);
+        highest_position = MAX(receiver->next - 1, highest_position);
     }
-    /* A stream that is ending may have lost a watch, which the response would cover too. */
+    /* Wait if a watch's progress is unknown, or there are no watches. Do not respond on a stream that is ending: it
+     * may have lost a watch, which the response would cover too. */
     if (synced == 0 || synced == INT64_MAX || w->end_message != NULL) {
         return false;
     }
-    if (synced >= passed) {
+    if (synced >= highest_position) {
         send_progress(w, ID_NONE, header_at(w, synced));
         return true;
     }
     if (loop_now(w->proxy->loop) - w->progress_requested_at < PROGRESS_RETRY_NS) {
         return false;
     }
-    /* Feeds at different members may have no revision in common for as long as writes continue. */
+    /* Fall back to one notification per watch: feeds at different members may have no revision in common for as long
+     * as writes continue. */
     LIST_FOR_EACH (&w->receivers, node) {
         const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
         send_progress(w, receiver->id, header_at(w, watch_receiver_revision(receiver)));
@@ -521,10 +539,10 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     }
     switch (request->request_union_case) {
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST:
-        create(w, request->create_request);
+        on_create_request(w, request->create_request);
         break;
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CANCEL_REQUEST:
-        cancel(w, request->cancel_request->watch_id);
+        on_cancel_request(w, request->cancel_request->watch_id);
         break;
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST:
         on_progress_request(w);
@@ -540,10 +558,9 @@ static void on_message(struct grpc_call *call, struct slice bytes)
 
 /* ---- callbacks of the hub and the connection ----------------------------------------------------- */
 
-/* Returns true if the client needs a new token, which may expire or be lost with the member that issued it.
- * After a broken stream, clients log in again and resume after the last event; a canceled watch is final for
- * them. */
-static bool wants_other_token(const char *reason)
+/* Returns true if the cluster canceled a watch because of its token. The whole stream is then ended: clients log in
+ * again and resume after a broken stream, whereas a canceled watch is final for them. */
+static bool needs_new_token(const char *reason)
 {
     return strstr(reason, "invalid auth token") != NULL ||
            strstr(reason, "user name is empty") != NULL || /* authentication has been enabled */
@@ -553,15 +570,16 @@ static bool wants_other_token(const char *reason)
 void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, const char *reason)
 {
     struct watch_call *w = grpc_call_data(receiver->call);
-    if (wants_other_token(reason)) {
+    if (needs_new_token(reason)) {
         receiver_free(w, receiver);
-        end_soon(w, GRPC_UNAVAILABLE, OTHER_TOKEN);
+        schedule_end(w, GRPC_UNAVAILABLE, NEW_TOKEN_MESSAGE);
         return;
     }
-    /* As at a member: clientv3 reports no reason for a canceled watch, but does report the status of its stream. */
+    /* End the whole stream, as a member does: clientv3 hides the reason for a canceled watch, but reports the status
+     * of a stream. */
     if (strstr(reason, "memory is short") != NULL && grpc_call_is_clientv3(w->call)) {
         receiver_free(w, receiver);
-        end_soon(w, GRPC_RESOURCE_EXHAUSTED, reason);
+        schedule_end(w, GRPC_RESOURCE_EXHAUSTED, reason);
         return;
     }
     update_term(w, receiver);
@@ -579,7 +597,7 @@ void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, con
     mem_free(copy);
 }
 
-void proxy__watch_served(struct receiver *receiver)
+void proxy__watch_end_rejoin(struct receiver *receiver)
 {
     if (receiver->is_rejoining) {
         struct watch_call *w = grpc_call_data(receiver->call);
@@ -589,10 +607,10 @@ void proxy__watch_served(struct receiver *receiver)
     }
 }
 
-void proxy__watch_waits(struct receiver *receiver)
+void proxy__watch_wait_for_client(struct receiver *receiver)
 {
     struct watch_call *w = grpc_call_data(receiver->call);
-    proxy__watch_served(receiver);
+    proxy__watch_end_rejoin(receiver);
     if (list_empty(&receiver->wait_link)) {
         list_add_tail(&w->waiting, &receiver->wait_link);
     }

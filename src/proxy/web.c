@@ -9,8 +9,8 @@
 #include "net/client/http_fetch.h"
 #include "rpc.pb-c.h"
 
-#define HEALTH_NS NS_PER_SEC
-#define FETCH_NS (5 * NS_PER_SEC)
+#define HEALTH_TIMEOUT_NS NS_PER_SEC
+#define FETCH_TIMEOUT_NS (5 * NS_PER_SEC)
 #define RESPONSE_LEN_MAX ((size_t)64 * 1024 * 1024)
 #define JSON "application/json"
 #define METRICS "text/plain; version=0.0.4; charset=utf-8"
@@ -49,21 +49,27 @@ static void reply(struct http_request *request, unsigned status, const char *typ
 
 /* ---- /health --------------------------------------------------------------------------------- */
 
-/* A health check in progress. It lives in the request's arena. */
-struct probe {
+/* A request for /health in progress. It lives in the request's arena.
+ *
+ *  1. serve_health() sends a linearizable read. If it fails, the proxy is unhealthy, unless a member has rejected it
+ *     only for a missing token, a missing permission or a limit.
+ *  2. check_member() queries the gRPC health service of the members, until one is healthy.
+ *  3. Upstream etcd lacks the queried services. The read then decides, or, if that was rejected before the read
+ *     index, a member's own /health. */
+struct health_request {
     struct grpc_proxy *proxy;
     struct http_request *request;
-    bool has_read; /* Otherwise, the read was refused before it began. */
+    bool is_read_confirmed; /* The read has passed the read index, so there is a quorum. */
     struct client_call check;
-    size_t checks;
+    size_t check_count; /* calls of check_member() so far */
 };
 
 static void forward_to_member(struct grpc_proxy *proxy, struct http_request *request,
                               const char *path);
-static void check_member(struct probe *health);
+static void check_member(struct health_request *health);
 
-/* `error` is NULL for success. */
-static void end_health(const struct probe *health, const char *error)
+/* Responds with 200, or with 503 if `error` is not NULL. */
+static void reply_health(const struct health_request *health, const char *error)
 {
     struct buf body = {0};
     buf_printf(&body, "{\"health\":\"%s\",\"reason\":", error == NULL ? "true" : "false");
@@ -84,58 +90,60 @@ static void end_health(const struct probe *health, const char *error)
 static void on_check(struct client_call *call, const struct client_result *result,
                      struct slice response)
 {
-    struct probe *health = call->ctx;
-    bool is_upstream = result->status == GRPC_NOT_FOUND || result->status == GRPC_UNIMPLEMENTED;
-    if (slice_eq(response, HEALTH_CHECK_SERVING) || (is_upstream && health->has_read)) {
-        end_health(health, NULL);
-    } else if (is_upstream) {
+    struct health_request *health = call->ctx;
+    bool lacks_health_service =
+        result->status == GRPC_NOT_FOUND || result->status == GRPC_UNIMPLEMENTED;
+    if (slice_eq(response, HEALTH_CHECK_SERVING) ||
+        (lacks_health_service && health->is_read_confirmed)) {
+        reply_health(health, NULL);
+    } else if (lacks_health_service) {
         forward_to_member(health->proxy, health->request, "/health");
-    } else if (health->checks <= client_endpoint_count(health->proxy->client)) {
+    } else if (health->check_count <= client_endpoint_count(health->proxy->client)) {
         check_member(health);
     } else {
-        end_health(health, "no member is healthy");
+        reply_health(health, "no member is healthy");
     }
 }
 
 /* A successful read is not enough, because an etcd.c member serves reads even while it cannot commit. So this
  * queries the gRPC health service of any connected member, and then of each endpoint. */
-static void check_member(struct probe *health)
+static void check_member(struct health_request *health)
 {
     struct client *client = health->proxy->client;
-    struct slice endpoint = slice_str(client_endpoint_text(client, health->checks));
+    struct slice endpoint = slice_str(client_endpoint_text(client, health->check_count));
     health->check = (struct client_call){
         .path = HEALTH_CHECK_PATH,
-        .request = health->has_read ? HEALTH_CHECK_READYZ : HEALTH_CHECK_HEALTH,
-        .remote = health->checks == 0 ? NULL : client_endpoint(client, endpoint),
-        .deadline = loop_now(health->proxy->loop) + HEALTH_NS,
+        .request = health->is_read_confirmed ? HEALTH_CHECK_READYZ : HEALTH_CHECK_HEALTH,
+        .remote = health->check_count == 0 ? NULL : client_endpoint(client, endpoint),
+        .deadline = loop_now(health->proxy->loop) + HEALTH_TIMEOUT_NS,
         .done = on_check,
         .ctx = health};
-    health->checks++;
+    health->check_count++;
     client_call_start(client, &health->check);
 }
 
-static void on_read(void *ctx, const struct client_result *result, void *)
+static void on_health_read(void *ctx, const struct client_result *result, void *)
 {
-    struct probe *health = ctx;
-    /* Members check permissions after the read index. */
-    health->has_read =
+    struct health_request *health = ctx;
+    /* "Permission denied" also proves a quorum, because members check permissions after the read index. */
+    health->is_read_confirmed =
         result->status == GRPC_OK || status_is(result->message, STATUS_PERMISSION_DENIED);
-    if (health->has_read || status_is(result->message, STATUS_USER_EMPTY) ||
+    if (health->is_read_confirmed || status_is(result->message, STATUS_USER_EMPTY) ||
         slice_starts(slice_str(result->message), SLICE("etcdserver: limit exceeded"))) {
         check_member(health);
     } else {
-        end_health(health, result->error);
+        reply_health(health, result->error);
     }
 }
 
 static void serve_health(struct grpc_proxy *proxy, struct http_request *request)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    struct probe *health = ARENA_NEW(http_arena(request), struct probe);
-    *health = (struct probe){.proxy = proxy, .request = request};
+    struct health_request *health = ARENA_NEW(http_arena(request), struct health_request);
+    *health = (struct health_request){.proxy = proxy, .request = request};
     range.key = pb_binary(SLICE("a")); /* as in upstream's proxy; any key will do */
-    client_rpc_start(proxy->client, METHOD_RANGE, &range, loop_now(proxy->loop) + HEALTH_NS,
-                     on_read, health);
+    client_rpc_start(proxy->client, METHOD_RANGE, &range, loop_now(proxy->loop) + HEALTH_TIMEOUT_NS,
+                     on_health_read, health);
 }
 
 /* ---- /metrics, /version of a member ---------------------------------------------------------- */
@@ -145,7 +153,7 @@ struct forward {
     struct grpc_proxy *proxy;
     struct http_request *request;
     const char *path;
-    size_t first; /* index of the first endpoint tried */
+    size_t first; /* random index of the first endpoint; indexes wrap around */
     size_t tried;
 };
 
@@ -179,8 +187,8 @@ static void try_next_endpoint(struct forward *forward)
         .method = "GET",
         .target = forward->path,
         .response_max = RESPONSE_LEN_MAX,
-        .connect_ns = FETCH_NS,
-        .total_ns = 2 * FETCH_NS,
+        .connect_ns = FETCH_TIMEOUT_NS,
+        .total_ns = 2 * FETCH_TIMEOUT_NS,
         .done = on_member_response,
         .ctx = forward,
     };
@@ -195,6 +203,7 @@ static void forward_to_member(struct grpc_proxy *proxy, struct http_request *req
         .proxy = proxy,
         .request = request,
         .path = path,
+        /* halved, so that adding `tried` cannot overflow */
         .first = (size_t)env_random_u64(proxy->env) / 2,
     };
     try_next_endpoint(forward);
@@ -202,7 +211,7 @@ static void forward_to_member(struct grpc_proxy *proxy, struct http_request *req
 
 /* ---- routing --------------------------------------------------------------------------------- */
 
-static void own_metrics(struct grpc_proxy *proxy, struct http_request *request)
+static void reply_own_metrics(struct grpc_proxy *proxy, struct http_request *request)
 {
     struct buf text = {0};
     metrics_write(proxy->metrics, &text);
@@ -224,7 +233,7 @@ void proxy__on_request(struct http_request *request, void *ctx)
     } else if (slice_eq_str(path, "/version")) {
         forward_to_member(proxy, request, "/version");
     } else if (slice_eq_str(path, "/proxy/metrics")) {
-        own_metrics(proxy, request);
+        reply_own_metrics(proxy, request);
     } else if (slice_starts(path, SLICE("/debug/pprof/")) &&
                pflag_bool(proxy->flags, "enable-pprof")) {
         http_reply_error(request, 501,
