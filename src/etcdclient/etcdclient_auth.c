@@ -5,44 +5,46 @@
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static char *text_of(struct arena *arena, struct etcd_slice bytes)
+static char *dup_text(struct arena *arena, struct etcd_slice bytes)
 {
     return arena_strndup(arena, bytes.data == NULL ? "" : bytes.data, bytes.len);
 }
 
-static void *user_request(struct arena *arena, const struct etcd_op *op, char *user, char *word)
+/* Builds a request about a user. `password_or_role` is the op's value, whose meaning depends on its kind. */
+static void *user_request(struct arena *arena, const struct etcd_op *op, char *user,
+                          char *password_or_role)
 {
     if (op->kind == ETCD_USER_ADD) {
         Etcdserverpb__AuthUserAddRequest *add =
             pb_new(arena, &etcdserverpb__auth_user_add_request__descriptor);
         add->name = user;
-        add->password = word;
+        add->password = password_or_role;
         add->options = pb_new(arena, &authpb__user_add_options__descriptor);
-        add->options->no_password = word[0] == 0;
+        add->options->no_password = password_or_role[0] == 0;
         return add;
     }
     if (op->kind == ETCD_USER_PASSWORD) {
         Etcdserverpb__AuthUserChangePasswordRequest *change =
             pb_new(arena, &etcdserverpb__auth_user_change_password_request__descriptor);
         change->name = user;
-        change->password = word;
+        change->password = password_or_role;
         return change;
     }
     if (op->kind == ETCD_USER_GRANT) {
         Etcdserverpb__AuthUserGrantRoleRequest *grant =
             pb_new(arena, &etcdserverpb__auth_user_grant_role_request__descriptor);
         grant->user = user;
-        grant->role = word;
+        grant->role = password_or_role;
         return grant;
     }
     if (op->kind == ETCD_USER_REVOKE) {
         Etcdserverpb__AuthUserRevokeRoleRequest *revoke =
             pb_new(arena, &etcdserverpb__auth_user_revoke_role_request__descriptor);
         revoke->name = user;
-        revoke->role = word;
+        revoke->role = password_or_role;
         return revoke;
     }
-    /* UserDelete and UserGet requests have the same layout. */
+    /* The UserDelete and UserGet requests have the same layout, so one struct type serves for both. */
     Etcdserverpb__AuthUserGetRequest *named = pb_new(
         arena, op->kind == ETCD_USER_DELETE ? &etcdserverpb__auth_user_delete_request__descriptor
                                             : &etcdserverpb__auth_user_get_request__descriptor);
@@ -105,9 +107,10 @@ void *etcd__auth_request(struct arena *arena, const struct etcd_op *op, enum met
     if (op->kind == ETCD_ROLE_LIST) {
         return pb_new(arena, &etcdserverpb__auth_role_list_request__descriptor);
     }
+    /* Role kinds follow the user kinds in the enum. A user's name is in op->key, and a role's in op->value. */
     return op->kind >= ETCD_ROLE_ADD
-               ? role_request(arena, op, text_of(arena, op->value))
-               : user_request(arena, op, text_of(arena, op->key), text_of(arena, op->value));
+               ? role_request(arena, op, dup_text(arena, op->value))
+               : user_request(arena, op, dup_text(arena, op->key), dup_text(arena, op->value));
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -131,14 +134,14 @@ static const void **permissions_of(struct arena *arena, Authpb__Permission *cons
 {
     const void **items = arena_alloc(arena, (count + 1) * sizeof(*items));
     for (size_t i = 0; i < count; i++) {
-        struct etcd_permission *one = ARENA_NEW(arena, struct etcd_permission);
-        one->key = dup_bytes(arena, all[i]->key);
-        one->range_end = dup_bytes(arena, all[i]->range_end);
-        one->rights = all[i]->permtype == AUTHPB__PERMISSION__TYPE__READ ? ETCD_MAY_READ
-                      : all[i]->permtype == AUTHPB__PERMISSION__TYPE__WRITE
-                          ? ETCD_MAY_WRITE
-                          : ETCD_MAY_READ | ETCD_MAY_WRITE;
-        items[i] = one;
+        struct etcd_permission *permission = ARENA_NEW(arena, struct etcd_permission);
+        permission->key = dup_bytes(arena, all[i]->key);
+        permission->range_end = dup_bytes(arena, all[i]->range_end);
+        permission->rights = all[i]->permtype == AUTHPB__PERMISSION__TYPE__READ ? ETCD_MAY_READ
+                             : all[i]->permtype == AUTHPB__PERMISSION__TYPE__WRITE
+                                 ? ETCD_MAY_WRITE
+                                 : ETCD_MAY_READ | ETCD_MAY_WRITE;
+        items[i] = permission;
     }
     return items;
 }

@@ -1,6 +1,14 @@
-/* Error codes, the life cycle of a call (start, finish, completion callback), and cancellation.
+/* Error codes, the life cycle of a call, and cancellation.
  *
- * A "handle" is a struct etcd_client. Calls run on its event loop; see etcdclient_loop.c. */
+ * A "handle" is a struct etcd_client, which has its own thread and event loop (etcdclient_loop.c). A call is one
+ * asynchronous operation on that loop:
+ *
+ *  1. etcd__call_wait() (blocking) or etcd__call_post() (with a callback) queues it from any thread.
+ *  2. call_run() invokes its start() on the loop.
+ *  3. etcd__finish() ends it exactly once: it wakes the blocked caller, or delivers done().
+ *
+ * To end a call early, its abandon() releases what is in flight, and the caller of abandon() finishes it. A call
+ * with a cancel() function finishes itself after a cancellation. */
 #include "client/cause.h"
 #include "client/client_priv.h"
 #include "etcdclient/etcdclient_priv.h"
@@ -88,9 +96,10 @@ mono_ns etcd__deadline(const struct etcd_client *client, uint32_t timeout_ms)
 
 /* ---- calls ------------------------------------------------------------------------------- */
 
+/* A cancellation token: etcd_cancel() ends all calls that were given it, including later ones. */
 struct etcd_canceler {
     struct etcd_client *client;
-    struct etcd__task free;
+    struct etcd__task free; /* runs canceler_free() */
     atomic_size_t refs;
     /* Used only on the handle's thread. */
     struct list calls;
@@ -159,7 +168,7 @@ int etcd__call_wait(struct etcd__call *call, struct etcd_error *error)
 
 /* Stores the call's result code and message. If a deadline expired while no endpoint was usable, the message also
  * gives the reason. */
-static void set_failure(struct etcd__call *call, int code, const char *text)
+static void set_result(struct etcd__call *call, int code, const char *text)
 {
     struct buf cause = {0};
     call->error.code = code;
@@ -191,16 +200,17 @@ void etcd__finish(struct etcd__call *call, int code, const char *text)
     struct etcd_client *client = call->client;
     list_del(&call->link);
     list_del(&call->cancel_link);
+    /* Count consecutive blocking calls that overlap no other. After enough of them, callers run the loop themselves. */
     client->lone_calls =
         call->done == NULL && list_empty(&client->calls) ? client->lone_calls + 1 : 0;
-    set_failure(call, code, text);
-    if (call->done == NULL) {
-        etcd__uncount(call); /* before the gate opens: the caller may then close the client */
+    set_result(call, code, text);
+    if (call->done == NULL) { /* a blocking call */
+        etcd__uncount(call);  /* before the gate opens: the caller may then close the client */
         posix_gate_open(&call->task.gate);
         return;
     }
     call->task.run = call_run_done;
-    etcd__tell(client, &call->task);
+    etcd__tell(client, &call->task); /* runs done(), or queues it for etcd_dispatch() */
 }
 
 void etcd__close_call(struct etcd__call *call)
@@ -249,6 +259,7 @@ static void cancel_all(struct etcd_canceler *canceler)
     }
 }
 
+/* The task that carries etcd_cancel() to the handle's thread. */
 struct canceling {
     struct etcd__task task;
     struct etcd_canceler *canceler;
@@ -273,7 +284,8 @@ void etcd_cancel(struct etcd_canceler *canceler)
     etcd__post(canceler->client, &canceling->task);
 }
 
-/* Runs as a task, and therefore after every call that was posted with this canceler. */
+/* Detaches the remaining calls, which continue, and frees the canceler. It runs as a task, and therefore after every
+ * call that was posted with this canceler. */
 static void canceler_free(struct etcd__task *task)
 {
     struct etcd_canceler *canceler = CONTAINER_OF(task, struct etcd_canceler, free);

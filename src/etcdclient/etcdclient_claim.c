@@ -1,7 +1,14 @@
-/* Locks and elections. A claim is a lock or a leadership, from the request to acquire it until its release.
+/* Locks and elections. A claim is a lock or a leadership, from the request to acquire it until its release. The
+ * protocol is in client/lock/contender.h: a contender creates a key under the name, and waits until it is the
+ * oldest.
  *
- * A claim embeds one call, which is reused to acquire, proclaim and release. So only one operation on a claim can be
- * in flight. */
+ * A claim embeds one call (etcdclient_call.c), which is reused to acquire, proclaim and release. So only one
+ * operation on a claim can be in flight. An acquisition ends in one of these ways:
+ *
+ *   the contender wins or fails    on_acquire_result()
+ *   timeout or cancellation        claim_give_up() deletes the key, and then on_given_up() reports the cause
+ *   the session is lost or closed  etcd__end_claims()
+ *   the handle is closed           claim_abandon() */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/lock/contender.h"
@@ -17,20 +24,20 @@ struct etcd_claim {
     struct etcd_client *client;
     struct etcd_session *session; /* NULL once the acquisition has finished */
     struct list link;             /* in session->claims */
-    bool has_started;
+    bool has_started;             /* claim_start() has created the contender */
     struct buf name;
     struct buf value;
     int64_t lease;
-    uint64_t owner;
+    uint64_t owner; /* the calling thread's number for a lock; 0 for an election */
     bool is_election;
-    bool is_try;
-    int end_code; /* why the acquisition was given up: timeout or cancellation */
-    struct timer timer;
+    bool is_try;        /* fail instead of waiting */
+    int give_up_code;   /* why the acquisition was given up: timeout or cancellation */
+    struct timer timer; /* the deadline of the acquisition */
     struct client_contender *contender;
     struct buf key; /* set once the claim is held, as is `revision` */
     int64_t revision;
-    etcd_claim_fn *done; /* `done` and `ended` are the callbacks of the async functions */
-    etcd_end_fn *ended;
+    etcd_claim_fn *done; /* the callback of an async acquisition */
+    etcd_end_fn *on_end; /* the callback of an async proclaim or release */
     void *ctx;
 };
 
@@ -63,13 +70,13 @@ static void claim_unlink(struct etcd_claim *claim)
 }
 
 /* Finishes the acquisition, with success or failure. */
-static void claim_finish(struct etcd_claim *claim, int code, const char *text)
+static void finish_acquisition(struct etcd_claim *claim, int code, const char *text)
 {
     claim_unlink(claim);
     etcd__finish(&claim->call, code, text);
 }
 
-static void claim_won(struct client_contender *contender, const char *error, void *ctx)
+static void on_acquire_result(struct client_contender *contender, const char *error, void *ctx)
 {
     struct etcd_claim *claim = ctx;
     timer_stop(claim->client->loop, &claim->timer);
@@ -79,35 +86,36 @@ static void claim_won(struct client_contender *contender, const char *error, voi
     if (error[0] == 0) {
         buf_append_slice(&claim->key, client_contender_key(contender));
         claim->revision = client_contender_revision(contender);
-        claim_finish(claim, ETCD_OK, "");
+        finish_acquisition(claim, ETCD_OK, "");
         return;
     }
-    struct etcd_error kept;
-    etcd__error(&kept, etcd__code_of(error), error);
+    struct etcd_error error_copy; /* `error` may belong to the contender */
+    etcd__error(&error_copy, etcd__code_of(error), error);
     client_contender_free(&claim->contender);
-    claim_finish(claim, kept.code, kept.text);
+    finish_acquisition(claim, error_copy.code, error_copy.text);
 }
 
-static void claim_given_up(struct client_contender *contender, const char *error, void *ctx)
+static void on_given_up(struct client_contender *contender, const char *error, void *ctx)
 {
     struct etcd_claim *claim = ctx;
     (void)contender;
     (void)error; /* a remaining key is deleted once the server responds */
     client_contender_free(&claim->contender);
-    claim_finish(claim, claim->end_code,
-                 claim->end_code == ETCD_CANCELED ? "the call was canceled"
-                                                  : "context deadline exceeded");
+    finish_acquisition(claim, claim->give_up_code,
+                       claim->give_up_code == ETCD_CANCELED ? "the call was canceled"
+                                                            : "context deadline exceeded");
 }
 
+/* Stops the acquisition, and waits up to GIVE_UP_TIMEOUT_MS for the deletion of the key. */
 static void claim_give_up(struct etcd_claim *claim, int code)
 {
-    claim->end_code = code;
+    claim->give_up_code = code;
     timer_stop(claim->client->loop, &claim->timer);
     client_contender_leave(claim->contender, etcd__deadline(claim->client, GIVE_UP_TIMEOUT_MS),
-                           claim_given_up, claim);
+                           on_given_up, claim);
 }
 
-static void claim_timer(struct timer *timer)
+static void on_acquire_timeout(struct timer *timer)
 {
     claim_give_up(CONTAINER_OF(timer, struct etcd_claim, timer), ETCD_DEADLINE_EXCEEDED);
 }
@@ -130,16 +138,17 @@ static void claim_start(struct etcd__call *call)
         .is_try = claim->is_try,
     };
     if (etcd_session_is_lost(claim->session)) {
-        claim_finish(claim, ETCD_SESSION_LOST, ETCD__SESSION_EXPIRED);
+        finish_acquisition(claim, ETCD_SESSION_LOST, ETCD__SESSION_EXPIRED);
         return;
     }
     claim->has_started = true;
     claim_link(claim);
-    claim->contender = client_contender_start(&options, claim_won, claim);
+    claim->contender = client_contender_start(&options, on_acquire_result, claim);
     timer_start(claim->client->loop, &claim->timer,
                 etcd__deadline(claim->client, call->timeout_ms));
 }
 
+/* Drops the operation in flight without finishing the call. Freeing the contender deletes its key in the background. */
 static void claim_abandon(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
@@ -174,7 +183,7 @@ void etcd__end_claims(struct etcd_session *session, int code, const char *text)
         } else {
             etcd__unpost(claim->client, &claim->call.task);
         }
-        claim_finish(claim, code, text);
+        finish_acquisition(claim, code, text);
     }
 }
 
@@ -195,6 +204,7 @@ static struct etcd_claim *claim_new(struct etcd_session *session, enum etcd_clai
                                     const struct etcd_limits *limits)
 {
     struct etcd_claim *claim = NEW(struct etcd_claim);
+    /* Only a try-lock has a default timeout; the others wait indefinitely. */
     uint32_t timeout_ms = kind == ETCD_CLAIM_TRY_LOCK ? session->client->config.timeout_ms : 0;
     claim->client = session->client;
     claim->session = session;
@@ -205,7 +215,7 @@ static struct etcd_claim *claim_new(struct etcd_session *session, enum etcd_clai
     list_init(&claim->link);
     buf_append_slice(&claim->name, etcd__slice(name));
     buf_append_slice(&claim->value, etcd__slice(value));
-    timer_init(&claim->timer, claim_timer);
+    timer_init(&claim->timer, on_acquire_timeout);
     etcd__call_init(&claim->call, session->client, claim_start, limits, timeout_ms);
     claim->call.abandon = claim_abandon;
     claim->call.cancel = claim_cancel;
@@ -252,7 +262,7 @@ int etcd_campaign(struct etcd_session *session, struct etcd_slice name, struct e
     return etcd_claim_with(session, ETCD_CLAIM_LEADERSHIP, name, value, &limits, out, error);
 }
 
-/* The callback may release the claim. */
+/* Calls the callback of an async acquisition. The error is copied first, because the callback may release the claim. */
 static void claim_done(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
@@ -301,7 +311,7 @@ void etcd_campaign_async(struct etcd_session *session, struct etcd_slice name,
 
 /* ---- proclaiming and releasing --------------------------------------------------------------- */
 
-/* The new value may still take effect after the cancellation. */
+/* Stops waiting for the proclamation. The new value may still take effect. */
 static void proclaim_cancel(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
@@ -309,7 +319,7 @@ static void proclaim_cancel(struct etcd__call *call)
     etcd__finish(call, ETCD_CANCELED, "the call was canceled");
 }
 
-static void proclaimed(struct client_contender *contender, const char *error, void *ctx)
+static void on_proclaimed(struct client_contender *contender, const char *error, void *ctx)
 {
     struct etcd_claim *claim = ctx;
     (void)contender;
@@ -320,7 +330,7 @@ static void proclaim_start(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
     client_contender_propose(claim->contender, buf_slice(&claim->value),
-                             etcd__deadline(claim->client, call->timeout_ms), proclaimed, claim);
+                             etcd__deadline(claim->client, call->timeout_ms), on_proclaimed, claim);
 }
 
 static void proclaim_init(struct etcd_claim *claim, struct etcd_slice value,
@@ -351,13 +361,14 @@ int etcd_proclaim(struct etcd_claim *claim, struct etcd_slice value, struct etcd
     return etcd_proclaim_with(claim, value, NULL, error);
 }
 
-/* The callback may use the claim again, or release it. */
+/* Calls the callback of an async proclaim. The error is copied first, because the callback may reuse or release the
+ * claim. */
 static void proclaim_done(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
     struct etcd_error error = call->error;
-    if (claim->ended != NULL) {
-        claim->ended(claim->ctx, &error);
+    if (claim->on_end != NULL) {
+        claim->on_end(claim->ctx, &error);
     }
 }
 
@@ -365,26 +376,26 @@ void etcd_proclaim_async(struct etcd_claim *claim, struct etcd_slice value,
                          const struct etcd_limits *limits, etcd_end_fn *done, void *ctx)
 {
     proclaim_init(claim, value, limits);
-    claim->ended = done;
+    claim->on_end = done;
     claim->ctx = ctx;
     etcd__call_post(&claim->call, proclaim_done);
 }
 
-static void released(struct client_contender *contender, const char *error, void *ctx)
+static void on_released(struct client_contender *contender, const char *error, void *ctx)
 {
     struct etcd_claim *claim = ctx;
-    struct etcd_error kept;
+    struct etcd_error error_copy;
     (void)contender;
-    etcd__error(&kept, etcd__code_of(error), error);
+    etcd__error(&error_copy, etcd__code_of(error), error);
     client_contender_free(&claim->contender);
-    etcd__finish(&claim->call, kept.code, kept.text);
+    etcd__finish(&claim->call, error_copy.code, error_copy.text);
 }
 
 static void release_start(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
     client_contender_leave(claim->contender, etcd__deadline(claim->client, call->timeout_ms),
-                           released, claim);
+                           on_released, claim);
 }
 
 static void release_cancel(struct etcd__call *call)
@@ -405,8 +416,8 @@ static void release_init(struct etcd_claim *claim, const struct etcd_limits *lim
 static void release_done(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
-    if (claim->ended != NULL) {
-        claim->ended(claim->ctx, &call->error);
+    if (claim->on_end != NULL) {
+        claim->on_end(claim->ctx, &call->error);
     }
     claim_free(claim);
 }
@@ -420,7 +431,7 @@ void etcd_release_async(struct etcd_claim **out, const struct etcd_limits *limit
     }
     *out = NULL;
     release_init(claim, limits);
-    claim->ended = done;
+    claim->on_end = done;
     claim->ctx = ctx;
     etcd__call_post(&claim->call, release_done);
 }
@@ -436,6 +447,7 @@ int etcd_release_with(struct etcd_claim **out, const struct etcd_limits *limits,
         *out = NULL;
         return etcd__forked(error); /* the claim belongs to the parent process */
     }
+    /* A callback must not block, so release in the background. */
     if (etcd__is_current(claim->client)) {
         etcd_release_async(out, limits, NULL, NULL);
         return etcd__error(error, ETCD_OK, "");

@@ -9,7 +9,7 @@ typedef FALLIBLE set_fn(struct etcd_config *config, const char *value, struct er
 
 /* ---- setters --------------------------------------------------------------------------------- */
 
-static FALLIBLE duration(const char *value, uint64_t *out_ns, struct errbuf *why)
+static FALLIBLE parse_duration(const char *value, uint64_t *out_ns, struct errbuf *why)
 {
     int64_t ns = 0;
     TRY(go_parse_duration(slice_str(value), &ns, why));
@@ -63,7 +63,7 @@ static FALLIBLE set_command_timeout(struct etcd_config *config, const char *valu
                                     struct errbuf *why)
 {
     uint64_t ns = 0;
-    TRY(duration(value, &ns, why));
+    TRY(parse_duration(value, &ns, why));
     uint64_t ms = (ns + NS_PER_MS - 1) / NS_PER_MS;
     config->timeout_ms = ms < ETCD_NO_TIMEOUT ? (uint32_t)ms : ETCD_NO_TIMEOUT;
     return ERR_OK;
@@ -71,29 +71,29 @@ static FALLIBLE set_command_timeout(struct etcd_config *config, const char *valu
 
 static FALLIBLE set_dial_timeout(struct etcd_config *config, const char *value, struct errbuf *why)
 {
-    return duration(value, &config->dial_timeout_ns, why);
+    return parse_duration(value, &config->dial_timeout_ns, why);
 }
 
 static FALLIBLE set_keepalive_time(struct etcd_config *config, const char *value,
                                    struct errbuf *why)
 {
-    return duration(value, &config->keepalive_ns, why);
+    return parse_duration(value, &config->keepalive_ns, why);
 }
 
 static FALLIBLE set_keepalive_timeout(struct etcd_config *config, const char *value,
                                       struct errbuf *why)
 {
-    return duration(value, &config->keepalive_timeout_ns, why);
+    return parse_duration(value, &config->keepalive_timeout_ns, why);
 }
 
 static FALLIBLE set_progress_time(struct etcd_config *config, const char *value, struct errbuf *why)
 {
-    return duration(value, &config->progress_ns, why);
+    return parse_duration(value, &config->progress_ns, why);
 }
 
 static FALLIBLE set_auto_sync(struct etcd_config *config, const char *value, struct errbuf *why)
 {
-    return duration(value, &config->auto_sync_ns, why);
+    return parse_duration(value, &config->auto_sync_ns, why);
 }
 
 static FALLIBLE set_callbacks(struct etcd_config *config, const char *value, struct errbuf *why)
@@ -114,7 +114,7 @@ static FALLIBLE set_max_requests(struct etcd_config *config, const char *value, 
     return ERR_OK;
 }
 
-/* A TLS setting also enables TLS for endpoints without a scheme. */
+/* Stores a TLS setting in *out. A non-empty value also enables TLS for endpoints without a scheme. */
 static FALLIBLE set_tls_text(struct etcd_config *config, const char *value, const char **out)
 {
     *out = arena_printf(&config->arena, "%s", value);
@@ -143,6 +143,7 @@ static FALLIBLE set_key(struct etcd_config *config, const char *value, struct er
     return set_tls_text(config, value, &config->tls.key_file);
 }
 
+/* The *_pem setters take a file's contents instead of its path. The setting's name then stands in for the path. */
 static FALLIBLE set_cacert_pem(struct etcd_config *config, const char *value, struct errbuf *why)
 {
     (void)why;

@@ -1,11 +1,14 @@
 /* Delivers events to the application's callbacks: immediately on the handle's thread, or, with the setting
- * callbacks=dispatch, through a queue that etcd_dispatch() drains.
+ * callbacks=dispatch, through a queue that etcd_dispatch() drains. An event is a task that calls one callback.
+ *
+ *   etcd__tell()    delivers or queues an event
+ *   etcd__untell()  withdraws a queued event, and waits if another thread is running it
+ *   etcd__retire()  frees an object through the same queue, and so after its running callback
  *
  * The bell is the eventfd that etcd_poll_fd() returns. It rings when the queue becomes non-empty. etcd_dispatch()
  * silences it before taking the queue, so a later event rings it again.
  *
- * An event is in no list while it runs, so it may be queued again meanwhile, and may free the object that embeds it.
- * A thread that closes that object waits until the running event has returned. */
+ * An event is in no list while it runs, so it may be queued again meanwhile, and may free the object that embeds it. */
 #include "etcdclient/etcdclient_priv.h"
 
 /* Identifies the calling thread by the address of a thread-local variable. */
@@ -39,6 +42,8 @@ void etcd__untell(struct etcd_client *client, struct etcd__task *event)
     }
     posix_monitor_enter(client->monitor);
     list_del(&event->link);
+    /* Wait while the event runs, unless this thread is the one that runs it, or is the handle's, which must not
+     * block. */
     while (client->event == event && client->dispatcher != thread_identity() &&
            !etcd__is_current(client)) {
         client->is_event_awaited = true;
@@ -83,7 +88,7 @@ size_t etcd_dispatch(struct etcd_client *client)
         return 0;
     }
     posix_monitor_enter(client->monitor);
-    if (client->dispatcher == NULL) {
+    if (client->dispatcher == NULL) { /* Otherwise a dispatch is already in progress. */
         client->dispatcher = thread_identity();
         posix_bell_silence(client->bell);
         list_init(&events);

@@ -38,11 +38,11 @@ static void renewal_finish(struct op_call *op, int code, const char *text)
     etcd__finish(&op->call, code, text);
 }
 
-static void renewed(struct client_keep *keep, int64_t ttl_s, const char *error, void *ctx)
+static void on_renewed(struct client_keep *keep, int64_t ttl_s, const char *error, void *ctx)
 {
     struct op_call *op = ctx;
     Etcdserverpb__LeaseKeepAliveResponse reply = ETCDSERVERPB__LEASE_KEEP_ALIVE_RESPONSE__INIT;
-    if (ttl_s == 0) {
+    if (ttl_s == 0) { /* The keep-alive has failed. */
         bool is_expired = etcd__code_of(error) == ETCD_SESSION_LOST;
         renewal_finish(op, is_expired ? ETCD_NOT_FOUND : etcd__code_of(error), error);
         return;
@@ -60,16 +60,19 @@ static void renewal_timed_out(struct timer *timer)
                    "context deadline exceeded");
 }
 
-static void renew(struct op_call *op, mono_ns deadline)
+/* LeaseKeepAlive is not a unary call. So ETCD_LEASE_RENEW starts a keep-alive (client/keeper.h), and stops it after
+ * the first response. */
+static void start_renewal(struct op_call *op, mono_ns deadline)
 {
     timer_init(&op->timer, renewal_timed_out);
     timer_start(op->call.client->loop, &op->timer, deadline);
     /* With the maximum TTL the lease never expires locally, so only the server can report it as lost. */
-    op->keep = client_keep_start(op->call.client->keeper, op->lease, INT32_MAX, renewed, op);
+    op->keep = client_keep_start(op->call.client->keeper, op->lease, INT32_MAX, on_renewed, op);
 }
 
 /* ---- all operations -------------------------------------------------------------------------- */
 
+/* Runs on the loop: reports the errors that op_init() has found, or sends the request. */
 static void op_start(struct etcd__call *call)
 {
     struct op_call *op = CONTAINER_OF(call, struct op_call, call);
@@ -84,7 +87,7 @@ static void op_start(struct etcd__call *call)
         etcd__finish(call, ETCD_INVALID_ARGUMENT,
                      "the endpoint is not one of the client's endpoints");
     } else if (op->kind == ETCD_LEASE_RENEW) {
-        renew(op, deadline);
+        start_renewal(op, deadline);
     } else {
         op->rpc = client_rpc_start_encoded(client->client, remote, op->method, &op->request,
                                            deadline, op_on_response, op);
@@ -102,13 +105,15 @@ static void op_abandon(struct etcd__call *call)
     client_rpc_abort(&op->rpc);
 }
 
+/* Returns true for the maintenance ops, whose `key` names the endpoint that must serve them. */
 static bool is_for_one_endpoint(const struct etcd_op *public_op)
 {
     return public_op->kind == ETCD_STATUS || public_op->kind == ETCD_HASH ||
            public_op->kind == ETCD_DEFRAGMENT || public_op->kind == ETCD_MOVE_LEADER;
 }
 
-static bool count_request(struct etcd_client *client)
+/* Counts a request against max-requests. Returns false if it is not counted: the limit is reached, or there is none. */
+static bool reserve_request_slot(struct etcd_client *client)
 {
     if (client->config.requests_max == 0) {
         return false;
@@ -120,6 +125,8 @@ static bool count_request(struct etcd_client *client)
     return true;
 }
 
+/* Encodes the request on the caller's thread, so that `public_op` need not outlive this function. Over the request
+ * limit it encodes nothing, and op_start() fails the call. */
 static void op_init(struct op_call *op, struct etcd_client *client, const struct etcd_op *public_op,
                     const struct etcd_limits *limits)
 {
@@ -128,7 +135,7 @@ static void op_init(struct op_call *op, struct etcd_client *client, const struct
     op->call.abandon = op_abandon;
     op->kind = public_op->kind;
     op->lease = public_op->lease;
-    op->call.is_counted = count_request(client);
+    op->call.is_counted = reserve_request_slot(client);
     if (op->call.is_counted || client->config.requests_max == 0) {
         struct arena arena;
         arena_init(&arena);

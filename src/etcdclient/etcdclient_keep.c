@@ -1,5 +1,9 @@
-/* Lease keep-alive. The object lives on the handle's thread, and is opened and closed like a watch
- * (etcdclient_watch.c). Renewals that arrive before the callback has run are coalesced: it gets only the latest. */
+/* Lease keep-alive: the public wrapper of client/keeper.h. The functions post the tasks `start` and `close` to the
+ * handle's thread, and the task `event` calls the application's callback. Renewals that arrive before the callback
+ * has run are coalesced: it gets only the latest.
+ *
+ * From another thread, etcd_keep_alive_close() waits for `close` and then frees the object. From a callback on the
+ * handle's thread it cannot wait, so `close` frees the object later. */
 #include "etcdclient/etcdclient_priv.h"
 
 struct etcd_keep_alive {
@@ -12,10 +16,10 @@ struct etcd_keep_alive {
     void *ctx;
     /* Used only on the handle's thread. */
     struct client_keep *keep;
-    bool is_closed;
+    bool is_closed_in_callback;
     /* The renewal to report to the callback; protected by the handle's monitor. */
     bool is_pending;
-    int64_t ttl_s;
+    int64_t ttl_s; /* 0: the keep-alive has ended, with `error` */
     struct etcd_error error;
 };
 
@@ -33,11 +37,11 @@ static void report_renewal(struct etcd__task *event)
     }
 }
 
-static void on_keep(struct client_keep *client_keep, int64_t ttl_s, const char *text, void *ctx)
+static void on_renewal(struct client_keep *client_keep, int64_t ttl_s, const char *text, void *ctx)
 {
     struct etcd_keep_alive *keep = ctx;
     (void)client_keep;
-    if (keep->is_closed || keep->fn == NULL) {
+    if (keep->is_closed_in_callback || keep->fn == NULL) {
         return;
     }
     posix_monitor_enter(keep->client->monitor);
@@ -45,19 +49,20 @@ static void on_keep(struct client_keep *client_keep, int64_t ttl_s, const char *
     keep->ttl_s = ttl_s;
     etcd__error(&keep->error, ttl_s == 0 ? etcd__code_of(text) : ETCD_OK, text);
     posix_monitor_leave(keep->client->monitor);
-    etcd__tell(keep->client, &keep->event);
+    etcd__tell(keep->client, &keep->event); /* delivers the event */
 }
 
 static void keep_start(struct etcd__task *task)
 {
     struct etcd_keep_alive *keep = CONTAINER_OF(task, struct etcd_keep_alive, start);
     keep->client->lease_count++;
-    keep->keep = client_keep_start(keep->client->keeper, keep->lease, 0, on_keep, keep);
+    keep->keep = client_keep_start(keep->client->keeper, keep->lease, 0, on_renewal, keep);
 }
 
 static void keep_free(struct etcd__task *task)
 {
     struct etcd_keep_alive *keep = CONTAINER_OF(task, struct etcd_keep_alive, close);
+    /* withdraws the event, or waits until it has run */
     etcd__untell(keep->client, &keep->event);
     mem_free(keep);
 }
@@ -67,7 +72,7 @@ static void keep_close(struct etcd__task *task)
     struct etcd_keep_alive *keep = CONTAINER_OF(task, struct etcd_keep_alive, close);
     client_keep_free(&keep->keep);
     keep->client->lease_count--;
-    if (keep->is_closed) {
+    if (keep->is_closed_in_callback) {
         etcd__retire(keep->client, task, keep_free);
     }
 }
@@ -105,13 +110,13 @@ void etcd_keep_alive_close(struct etcd_keep_alive **out)
     if (etcd__is_forked(keep->client)) {
         return;
     }
-    bool is_inside = etcd__is_current(keep->client);
-    if (is_inside) {
+    bool is_in_callback = etcd__is_current(keep->client);
+    if (is_in_callback) {
         etcd__untell(keep->client, &keep->event);
-        keep->is_closed = true;
+        keep->is_closed_in_callback = true;
     }
     etcd__post_and_wait(keep->client, &keep->close);
-    if (!is_inside) {
+    if (!is_in_callback) {
         keep_free(&keep->close);
     }
 }

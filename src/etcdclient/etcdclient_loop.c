@@ -42,7 +42,7 @@ void etcd__wake_loop(struct etcd_client *client)
         posix_monitor_notify(client->monitor);
         return;
     }
-    atomic_store(&client->is_wanted, true);
+    atomic_store(&client->is_wanted, true); /* makes a borrower return the loop */
     loop_wake(client->loop);
 }
 
@@ -52,6 +52,10 @@ void etcd__post(struct etcd_client *client, struct etcd__task *task)
     bool is_first = list_empty(&client->queue);
     bool is_own = client->loop_at == ETCD__LOOP_OWN;
     list_add_tail(&client->queue, &task->link);
+    /* Only the first task in the queue wakes the loop, in a way that depends on who runs it:
+     *   FREE or LENT              etcd__wake_loop(), inside the monitor
+     *   OWN, from another thread  loop_wake() after the monitor; waking_count keeps the loop alive until then
+     *   OWN, from that thread     `drain` keeps the next iteration from sleeping */
     if (is_first && !is_own) {
         etcd__wake_loop(client);
     }
@@ -104,6 +108,8 @@ static bool run_tasks(struct etcd_client *client)
     return has_any;
 }
 
+/* Runs in each loop iteration: starts the borrower's own call (`brought`), if there is one. Queued tasks run only on
+ * the handle's thread. */
 static void on_input(struct hook *hook)
 {
     struct etcd_client *client = CONTAINER_OF(hook, struct etcd_client, hook);
@@ -124,7 +130,9 @@ static void on_drain(struct task *task)
 
 /* ---- the thread of a blocking call ----------------------------------------------------------- */
 
-static bool borrow(struct etcd_client *client)
+/* Takes the loop if it is FREE and no task is queued. With TLS, the thread needs enough stack, and an empty OpenSSL
+ * error queue, because TLS operations would clear the application's errors. */
+static bool try_borrow_loop(struct etcd_client *client)
 {
     if (client->has_tls &&
         (posix_thread_stack_left() < TLS_STACK_BYTES || !tls_host_has_no_errors())) {
@@ -154,15 +162,17 @@ static void return_loop(struct etcd_client *client)
 
 void etcd__run_and_wait(struct etcd_client *client, struct etcd__task *task)
 {
-    if (!borrow(client)) {
+    if (!try_borrow_loop(client)) {
         etcd__post(client, task);
         posix_gate_wait(&task->gate);
         return;
     }
-    int kept = posix_thread_keep();
+    /* disables pthread_cancel() while this thread runs the loop */
+    int cancel_state = posix_thread_keep();
     client->brought = task;
     loop_turn_unpolled(client->loop);
-    /* Also finish the loop's pending tasks, because no thread runs them while the loop is free. */
+    /* Run the loop until the call has finished and no work is due, because no thread runs it while it is free. Stop
+     * early if a posted task wants the loop back. */
     while (!atomic_load(&client->is_wanted) &&
            (!posix_gate_is_open(&task->gate) || loop_due(client->loop) == 0)) {
         loop_turn(client->loop, true);
@@ -171,8 +181,8 @@ void etcd__run_and_wait(struct etcd_client *client, struct etcd__task *task)
         tls_host_clear_errors();
     }
     return_loop(client);
-    posix_thread_let_go(kept);
-    posix_gate_wait(&task->gate);
+    posix_thread_let_go(cancel_state);
+    posix_gate_wait(&task->gate); /* blocks only if the loop was returned early */
 }
 
 /* ---- the handle's thread ------------------------------------------------------------------- */
@@ -185,7 +195,7 @@ void etcd__run_on_own_thread(struct etcd_client *client, struct etcd__task *task
         return;
     }
     posix_monitor_enter(client->monitor);
-    client->told = task;
+    client->told = task; /* for run_handed_over(), which opens the gate `telling` */
     client->telling = (struct posix_gate){0};
     posix_monitor_notify(client->monitor);
     posix_monitor_leave(client->monitor);
@@ -210,28 +220,29 @@ static bool may_lend(const struct etcd_client *client)
            list_empty(&client->calls) && loop_due(client->loop) != 0;
 }
 
-/* Leaves the loop to blocking callers, until a task is posted or no call comes for FREE_NS. */
-static void lend(struct etcd_client *client)
+/* Leaves the loop to blocking callers, and sleeps except to run their callbacks. Takes the loop back when no caller
+ * has it, and a task is posted or no call has come for FREE_NS. */
+static void lend_loop(struct etcd_client *client)
 {
-    bool is_used = true;
+    bool was_borrowed = true;
     posix_monitor_enter(client->monitor);
     client->loop_at = ETCD__LOOP_FREE;
-    while (client->loop_at == ETCD__LOOP_LENT || (is_used && list_empty(&client->queue))) {
-        uint64_t before = client->loan_count;
+    while (client->loop_at == ETCD__LOOP_LENT || (was_borrowed && list_empty(&client->queue))) {
+        uint64_t loans_before = client->loan_count;
         mono_ns until =
             client->is_return_awaited ? UINT64_MAX : env_now_mono(client->env) + FREE_NS;
         (void)posix_monitor_wait(client->monitor, until);
         while (client->told != NULL) {
             run_handed_over(client);
         }
-        is_used = client->loan_count != before;
-        client->is_return_awaited =
-            client->loop_at == ETCD__LOOP_LENT && !is_used; /* one call has outlasted FREE_NS */
+        was_borrowed = client->loan_count != loans_before;
+        /* If one call has outlasted FREE_NS, stop polling, and have return_loop() wake this thread. */
+        client->is_return_awaited = client->loop_at == ETCD__LOOP_LENT && !was_borrowed;
     }
     client->is_return_awaited = false;
     client->loop_at = ETCD__LOOP_OWN;
     posix_monitor_leave(client->monitor);
-    client->lone_calls = is_used ? client->lone_calls : 0;
+    client->lone_calls = was_borrowed ? client->lone_calls : 0;
     /* Tasks may have been posted meanwhile. */
     loop_task_add(client->loop, LOOP_INPUT, &client->drain);
 }
@@ -248,9 +259,10 @@ void etcd__loop_run(struct etcd_client *client)
     while (!client->has_ended) {
         loop_turn(client->loop, true);
         if (may_lend(client)) {
-            lend(client);
+            lend_loop(client);
         }
     }
+    /* Run the last tasks, and wait for threads that are still inside loop_wake() in etcd__post(). */
     while (run_tasks(client)) {
     }
     while (atomic_load(&client->waking_count) > 0) {

@@ -1,6 +1,11 @@
-/* Queries and observes the leader of an election. An observer lives on the handle's thread, and is opened and closed
- * like a watch (etcdclient_watch.c). If leaders change faster than the callback runs, intermediate ones are skipped,
- * but never the latest. */
+/* Queries and observes the leader of an election.
+ *
+ * An observer wraps client/lock/observer.h. The functions post the tasks `start` and `close` to the handle's thread,
+ * and the task `event` calls the application's callback. If leaders change faster than the callback runs,
+ * intermediate ones are skipped, but never the latest.
+ *
+ * From another thread, etcd_observe_close() waits for `close` and then frees the observer. From a callback on the
+ * handle's thread it cannot wait, so `close` frees the observer later. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/lock/contender.h"
@@ -8,6 +13,7 @@
 
 /* ---- querying -------------------------------------------------------------------------------- */
 
+/* Returns the read that finds the leader: the oldest key under the election's prefix. */
 static struct etcd_op leader_op(const struct buf *prefix)
 {
     struct etcd_op op = etcd_op_get(etcd__public(buf_slice(prefix)));
@@ -92,10 +98,10 @@ struct etcd_observer {
     void *ctx;
     /* Used only on the handle's thread. */
     struct client_observer *observer;
-    bool is_closed;
+    bool is_closed_in_callback;
     /* What to report to the callback; protected by the handle's monitor. */
     struct etcd_result *leader; /* NULL: already reported */
-    bool has_ended;
+    bool has_ended;             /* The end is pending, with `error` as its cause. */
     struct etcd_error error;
 };
 
@@ -126,12 +132,13 @@ static void report_leader(struct etcd__task *event)
     }
 }
 
+/* Stores a new leader, or the end if `range` is NULL, and delivers the event. */
 static void on_leader(struct client_observer *client_observer,
                       const Etcdserverpb__RangeResponse *range, const char *text, void *ctx)
 {
     struct etcd_observer *observer = ctx;
     (void)client_observer;
-    if (observer->is_closed) {
+    if (observer->is_closed_in_callback) {
         return;
     }
     struct etcd_result *old = NULL;
@@ -160,6 +167,7 @@ static void observer_start(struct etcd__task *task)
 static void observer_free(struct etcd__task *task)
 {
     struct etcd_observer *observer = CONTAINER_OF(task, struct etcd_observer, close);
+    /* withdraws the event, or waits until it has run */
     etcd__untell(observer->client, &observer->event);
     etcd_result_free(&observer->leader);
     buf_fini(&observer->name);
@@ -171,7 +179,7 @@ static void observer_close(struct etcd__task *task)
     struct etcd_observer *observer = CONTAINER_OF(task, struct etcd_observer, close);
     client_observer_free(&observer->observer);
     observer->client->watch_count--;
-    if (observer->is_closed) {
+    if (observer->is_closed_in_callback) {
         etcd__retire(observer->client, task, observer_free);
     }
 }
@@ -207,13 +215,13 @@ void etcd_observe_close(struct etcd_observer **out)
     if (etcd__is_forked(observer->client)) {
         return;
     }
-    bool is_inside = etcd__is_current(observer->client);
-    if (is_inside) {
+    bool is_in_callback = etcd__is_current(observer->client);
+    if (is_in_callback) {
         etcd__untell(observer->client, &observer->event);
-        observer->is_closed = true;
+        observer->is_closed_in_callback = true;
     }
     etcd__post_and_wait(observer->client, &observer->close);
-    if (!is_inside) {
+    if (!is_in_callback) {
         observer_free(&observer->close);
     }
 }

@@ -5,21 +5,22 @@
 
 /* ---- requests ---------------------------------------------------------------------------- */
 
-static ProtobufCBinaryData copy(struct arena *arena, struct etcd_slice bytes)
+static ProtobufCBinaryData dup_bytes(struct arena *arena, struct etcd_slice bytes)
 {
     return pb_binary(
         slice_of(arena_dup(arena, bytes.data == NULL ? "" : bytes.data, bytes.len), bytes.len));
 }
 
+/* Sets a request's key and range_end from the op, applying ETCD_PREFIX and ETCD_FROM_KEY. */
 static void copy_range(struct arena *arena, const struct etcd_op *op, ProtobufCBinaryData *key,
                        ProtobufCBinaryData *range_end)
 {
-    static const struct etcd_slice first = {"", 1}; /* "\0": the lowest key, or "no end" */
-    bool is_many = (op->flags & (ETCD_PREFIX | ETCD_FROM_KEY)) != 0;
-    *key = copy(arena, is_many && op->key.len == 0 ? first : op->key);
-    *range_end = copy(arena, op->range_end);
+    static const struct etcd_slice zero_byte = {"", 1}; /* "\0": the lowest key, or "no end" */
+    bool is_open_range = (op->flags & (ETCD_PREFIX | ETCD_FROM_KEY)) != 0;
+    *key = dup_bytes(arena, is_open_range && op->key.len == 0 ? zero_byte : op->key);
+    *range_end = dup_bytes(arena, op->range_end);
     if ((op->flags & ETCD_FROM_KEY) != 0) {
-        *range_end = copy(arena, first);
+        *range_end = dup_bytes(arena, zero_byte);
     } else if ((op->flags & ETCD_PREFIX) != 0) {
         *range_end = pb_binary(client_prefix_end(arena, etcd__slice(op->key)));
     }
@@ -55,8 +56,8 @@ static Etcdserverpb__RangeRequest *make_get(struct arena *arena, const struct et
 static Etcdserverpb__PutRequest *make_put(struct arena *arena, const struct etcd_op *op)
 {
     Etcdserverpb__PutRequest *put = pb_new(arena, &etcdserverpb__put_request__descriptor);
-    put->key = copy(arena, op->key);
-    put->value = copy(arena, op->value);
+    put->key = dup_bytes(arena, op->key);
+    put->value = dup_bytes(arena, op->value);
     put->lease = op->lease;
     put->prev_kv = (op->flags & ETCD_PREV_KV) != 0;
     put->ignore_value = (op->flags & ETCD_IGNORE_VALUE) != 0;
@@ -75,33 +76,35 @@ static Etcdserverpb__DeleteRangeRequest *make_delete(struct arena *arena, const 
 
 /* ---- transactions ------------------------------------------------------------------------ */
 
-struct messages {
+/* A growable array of protobuf messages, in an arena. */
+struct message_array {
     void **items;
     size_t count;
 };
 
 struct etcd_txn {
     struct arena arena;
-    struct messages compares;
-    struct messages success;
-    struct messages failure;
+    struct message_array compares;
+    struct message_array success;
+    struct message_array failure;
     bool is_invalid; /* an operation that is invalid in a transaction was added */
 };
 
-static void push(struct arena *arena, struct messages *messages, void *item)
+static void array_push(struct arena *arena, struct message_array *array, void *item)
 {
-    if ((messages->count & (messages->count - 1)) == 0) {
-        size_t cap = messages->count == 0 ? 1 : messages->count * 2;
+    /* The capacity is implicit: the array is full when the count is 0 or a power of two. */
+    if ((array->count & (array->count - 1)) == 0) {
+        size_t cap = array->count == 0 ? 1 : array->count * 2;
         void **items = arena_alloc(arena, cap * sizeof(*items));
-        if (messages->count > 0) {
-            memcpy((void *)items, (void *)messages->items, messages->count * sizeof(*items));
+        if (array->count > 0) {
+            memcpy((void *)items, (void *)array->items, array->count * sizeof(*items));
         }
-        messages->items = items;
+        array->items = items;
     }
-    messages->items[messages->count++] = item;
+    array->items[array->count++] = item;
 }
 
-static void txn_message(const struct etcd_txn *txn, Etcdserverpb__TxnRequest *out)
+static void fill_txn_request(const struct etcd_txn *txn, Etcdserverpb__TxnRequest *out)
 {
     out->compare = (Etcdserverpb__Compare **)(void *)txn->compares.items;
     out->n_compare = txn->compares.count;
@@ -123,8 +126,8 @@ void etcd_txn_if(struct etcd_txn *txn, const struct etcd_compare *compare)
     Etcdserverpb__Compare *message = pb_new(&txn->arena, &etcdserverpb__compare__descriptor);
     message->target = (Etcdserverpb__Compare__CompareTarget)compare->target;
     message->result = (Etcdserverpb__Compare__CompareResult)compare->relation;
-    message->key = copy(&txn->arena, compare->key);
-    message->range_end = copy(&txn->arena, compare->range_end);
+    message->key = dup_bytes(&txn->arena, compare->key);
+    message->range_end = dup_bytes(&txn->arena, compare->range_end);
     switch (compare->target) {
     case ETCD_VERSION:
         message->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
@@ -140,17 +143,17 @@ void etcd_txn_if(struct etcd_txn *txn, const struct etcd_compare *compare)
         break;
     case ETCD_VALUE:
         message->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
-        message->value = copy(&txn->arena, compare->value);
+        message->value = dup_bytes(&txn->arena, compare->value);
         break;
     case ETCD_LEASE:
         message->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE;
         message->lease = compare->number;
         break;
     }
-    push(&txn->arena, &txn->compares, message);
+    array_push(&txn->arena, &txn->compares, message);
 }
 
-static void add_op(struct etcd_txn *txn, struct messages *list, const struct etcd_op *op)
+static void add_op(struct etcd_txn *txn, struct message_array *list, const struct etcd_op *op)
 {
     Etcdserverpb__RequestOp *message = pb_new(&txn->arena, &etcdserverpb__request_op__descriptor);
     if (op->kind == ETCD_GET) {
@@ -165,7 +168,7 @@ static void add_op(struct etcd_txn *txn, struct messages *list, const struct etc
     } else if (op->kind == ETCD_TXN && op->txn != NULL && op->txn != txn && !op->txn->is_invalid) {
         /* Deep-copy the nested transaction by encoding and decoding it, so that the caller may change or free it. */
         Etcdserverpb__TxnRequest inner = ETCDSERVERPB__TXN_REQUEST__INIT;
-        txn_message(op->txn, &inner);
+        fill_txn_request(op->txn, &inner);
         struct slice bytes = pb_encode_arena(&inner, &txn->arena);
         message->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
         enum err err = pb_decode_limits(&txn->arena, &etcdserverpb__txn_request__descriptor, bytes,
@@ -175,7 +178,7 @@ static void add_op(struct etcd_txn *txn, struct messages *list, const struct etc
         txn->is_invalid = true;
         return;
     }
-    push(&txn->arena, list, message);
+    array_push(&txn->arena, list, message);
 }
 
 void etcd_txn_then(struct etcd_txn *txn, const struct etcd_op *op)
@@ -204,7 +207,7 @@ static void *make_txn(struct arena *arena, const struct etcd_txn *txn)
     Etcdserverpb__TxnRequest *message = NULL;
     if (txn != NULL && !txn->is_invalid) {
         message = pb_new(arena, &etcdserverpb__txn_request__descriptor);
-        txn_message(txn, message);
+        fill_txn_request(txn, message);
     }
     return message;
 }
@@ -245,7 +248,7 @@ static void *make_compact(struct arena *arena, const struct etcd_op *op)
 }
 
 /* Splits a comma-separated list. */
-static char **split(struct arena *arena, struct etcd_slice list, size_t *count_out)
+static char **split_commas(struct arena *arena, struct etcd_slice list, size_t *count_out)
 {
     const char *at = arena_strndup(arena, list.data == NULL ? "" : list.data, list.len);
     size_t count = 0;
@@ -263,7 +266,7 @@ static void *make_member_add(struct arena *arena, const struct etcd_op *op)
 {
     Etcdserverpb__MemberAddRequest *request =
         pb_new(arena, &etcdserverpb__member_add_request__descriptor);
-    request->peerurls = split(arena, op->value, &request->n_peerurls);
+    request->peerurls = split_commas(arena, op->value, &request->n_peerurls);
     request->islearner = (op->flags & ETCD_LEARNER) != 0;
     return request;
 }
@@ -273,7 +276,7 @@ static void *make_member_update(struct arena *arena, const struct etcd_op *op)
     Etcdserverpb__MemberUpdateRequest *request =
         pb_new(arena, &etcdserverpb__member_update_request__descriptor);
     request->id = op->member_id;
-    request->peerurls = split(arena, op->value, &request->n_peerurls);
+    request->peerurls = split_commas(arena, op->value, &request->n_peerurls);
     return request;
 }
 

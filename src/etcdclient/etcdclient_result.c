@@ -6,7 +6,8 @@
 
 #include "codec/proto/pb.h"
 
-struct kept_result {
+/* A public result, with its arena and the data that only accessor functions return. */
+struct result_storage {
     struct etcd_result result;
     struct arena arena;
     atomic_uint refs;
@@ -17,9 +18,9 @@ struct kept_result {
     const struct etcd_hash *hash;
 };
 
-static const struct kept_result *kept_of(const struct etcd_result *result)
+static const struct result_storage *storage_of(const struct etcd_result *result)
 {
-    return CONTAINER_OF_CONST(result, struct kept_result, result);
+    return CONTAINER_OF_CONST(result, struct result_storage, result);
 }
 
 /* ---- key-value pairs ------------------------------------------------------------------------- */
@@ -51,7 +52,7 @@ struct etcd_kv etcd__kv_dup(struct arena *arena, const struct etcd_kv *kv)
     return out;
 }
 
-static const struct etcd_kv *set_kvs(struct arena *arena, Mvccpb__KeyValue *const *kvs,
+static const struct etcd_kv *dup_kvs(struct arena *arena, Mvccpb__KeyValue *const *kvs,
                                      size_t count)
 {
     struct etcd_kv *out = arena_alloc(arena, count * sizeof(*out));
@@ -80,7 +81,7 @@ static void set_get(struct arena *arena, struct etcd_result *out,
 {
     set_header(out, range->header);
     out->kind = ETCD_GET;
-    out->kvs = set_kvs(arena, range->kvs, range->n_kvs);
+    out->kvs = dup_kvs(arena, range->kvs, range->n_kvs);
     out->kv_count = range->n_kvs;
     out->count = range->count;
     out->more = range->more != 0;
@@ -92,7 +93,7 @@ static void set_put(struct arena *arena, struct etcd_result *out,
     set_header(out, put->header);
     out->kind = ETCD_PUT;
     if (put->prev_kv != NULL) {
-        out->prev_kvs = set_kvs(arena, (Mvccpb__KeyValue *const *)&put->prev_kv, 1);
+        out->prev_kvs = dup_kvs(arena, (Mvccpb__KeyValue *const *)&put->prev_kv, 1);
         out->prev_kv_count = 1;
     }
 }
@@ -103,11 +104,11 @@ static void set_delete(struct arena *arena, struct etcd_result *out,
     set_header(out, del->header);
     out->kind = ETCD_DELETE;
     out->count = del->deleted;
-    out->prev_kvs = set_kvs(arena, del->prev_kvs, del->n_prev_kvs);
+    out->prev_kvs = dup_kvs(arena, del->prev_kvs, del->n_prev_kvs);
     out->prev_kv_count = del->n_prev_kvs;
 }
 
-/* The recursion is as deep as the caller nested its own transaction. */
+/* Converts a transaction's response. The recursion is bounded by the nesting of the caller's own transaction. */
 static void set_txn(struct arena *arena, struct etcd_result *out,
                     const Etcdserverpb__TxnResponse *txn)
 {
@@ -194,41 +195,41 @@ static const struct etcd_member *dup_member(struct arena *arena, const Etcdserve
     return out;
 }
 
-/* `added` (may be NULL) comes first. */
-static void set_members(struct kept_result *kept, const Etcdserverpb__ResponseHeader *header,
+/* Stores the member list as the result's items. The member that was `added` (may be NULL) comes first. */
+static void set_members(struct result_storage *storage, const Etcdserverpb__ResponseHeader *header,
                         const Etcdserverpb__Member *added, Etcdserverpb__Member *const *members,
                         size_t count)
 {
-    set_header(&kept->result, header);
-    kept->items = arena_alloc(&kept->arena, (count + 1) * sizeof(*kept->items));
+    set_header(&storage->result, header);
+    storage->items = arena_alloc(&storage->arena, (count + 1) * sizeof(*storage->items));
     if (added != NULL) {
-        kept->items[kept->item_count++] = dup_member(&kept->arena, added);
+        storage->items[storage->item_count++] = dup_member(&storage->arena, added);
     }
     for (size_t i = 0; i < count; i++) {
-        kept->items[kept->item_count++] = dup_member(&kept->arena, members[i]);
+        storage->items[storage->item_count++] = dup_member(&storage->arena, members[i]);
     }
 }
 
-static void set_alarms(struct kept_result *kept, const Etcdserverpb__AlarmResponse *response)
+static void set_alarms(struct result_storage *storage, const Etcdserverpb__AlarmResponse *response)
 {
-    set_header(&kept->result, response->header);
-    kept->items = arena_alloc(&kept->arena, response->n_alarms * sizeof(*kept->items));
+    set_header(&storage->result, response->header);
+    storage->items = arena_alloc(&storage->arena, response->n_alarms * sizeof(*storage->items));
     for (size_t i = 0; i < response->n_alarms; i++) {
         const Etcdserverpb__AlarmMember *member = response->alarms[i];
-        struct etcd_alarm *alarm = ARENA_NEW(&kept->arena, struct etcd_alarm);
+        struct etcd_alarm *alarm = ARENA_NEW(&storage->arena, struct etcd_alarm);
         alarm->member_id = member->memberid;
         alarm->kind = member->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE   ? ETCD_NOSPACE
                       : member->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT ? ETCD_CORRUPT
                                                                            : 0;
-        kept->items[kept->item_count++] = alarm;
+        storage->items[storage->item_count++] = alarm;
     }
 }
 
-static void set_status(struct kept_result *kept, const Etcdserverpb__StatusResponse *response)
+static void set_status(struct result_storage *storage, const Etcdserverpb__StatusResponse *response)
 {
-    struct arena *arena = &kept->arena;
+    struct arena *arena = &storage->arena;
     struct etcd_status *status = ARENA_NEW(arena, struct etcd_status);
-    set_header(&kept->result, response->header);
+    set_header(&storage->result, response->header);
     *status = (struct etcd_status){
         .version = arena_strndup(arena, response->version, strlen(response->version)),
         .leader = response->leader,
@@ -242,81 +243,81 @@ static void set_status(struct kept_result *kept, const Etcdserverpb__StatusRespo
         .errors = dup_texts(arena, response->errors, response->n_errors),
         .error_count = response->n_errors,
     };
-    kept->status = status;
+    storage->status = status;
 }
 
-static void set_hash(struct kept_result *kept, const Etcdserverpb__HashKVResponse *response)
+static void set_hash(struct result_storage *storage, const Etcdserverpb__HashKVResponse *response)
 {
-    struct etcd_hash *hash = ARENA_NEW(&kept->arena, struct etcd_hash);
-    set_header(&kept->result, response->header);
+    struct etcd_hash *hash = ARENA_NEW(&storage->arena, struct etcd_hash);
+    set_header(&storage->result, response->header);
     hash->hash = response->hash;
     hash->revision = response->hash_revision;
     hash->compact_revision = response->compact_revision;
-    kept->hash = hash;
+    storage->hash = hash;
 }
 
-static void set_cluster(struct kept_result *kept, enum etcd_op_kind kind, const void *reply)
+static void set_cluster(struct result_storage *storage, enum etcd_op_kind kind, const void *reply)
 {
     if (kind == ETCD_MEMBER_LIST) {
         const Etcdserverpb__MemberListResponse *list = reply;
-        set_members(kept, list->header, NULL, list->members, list->n_members);
+        set_members(storage, list->header, NULL, list->members, list->n_members);
     } else if (kind == ETCD_MEMBER_ADD) {
         const Etcdserverpb__MemberAddResponse *add = reply;
-        set_members(kept, add->header, add->member, add->members, add->n_members);
+        set_members(storage, add->header, add->member, add->members, add->n_members);
     } else if (kind == ETCD_MEMBER_REMOVE) {
         const Etcdserverpb__MemberRemoveResponse *removal = reply;
-        set_members(kept, removal->header, NULL, removal->members, removal->n_members);
+        set_members(storage, removal->header, NULL, removal->members, removal->n_members);
     } else if (kind == ETCD_MEMBER_UPDATE) {
         const Etcdserverpb__MemberUpdateResponse *update = reply;
-        set_members(kept, update->header, NULL, update->members, update->n_members);
+        set_members(storage, update->header, NULL, update->members, update->n_members);
     } else if (kind == ETCD_MEMBER_PROMOTE) {
         const Etcdserverpb__MemberPromoteResponse *promotion = reply;
-        set_members(kept, promotion->header, NULL, promotion->members, promotion->n_members);
+        set_members(storage, promotion->header, NULL, promotion->members, promotion->n_members);
     } else if (kind == ETCD_DEFRAGMENT) {
-        set_header(&kept->result, ((const Etcdserverpb__DefragmentResponse *)reply)->header);
+        set_header(&storage->result, ((const Etcdserverpb__DefragmentResponse *)reply)->header);
     } else {
-        set_header(&kept->result, ((const Etcdserverpb__MoveLeaderResponse *)reply)->header);
+        set_header(&storage->result, ((const Etcdserverpb__MoveLeaderResponse *)reply)->header);
     }
 }
 
-static const void *item(const struct etcd_result *result, size_t i)
+static const void *item_at(const struct etcd_result *result, size_t i)
 {
-    const struct kept_result *kept = kept_of(result);
-    return i < kept->item_count ? kept->items[i] : NULL;
+    const struct result_storage *storage = storage_of(result);
+    return i < storage->item_count ? storage->items[i] : NULL;
 }
 
 const struct etcd_member *etcd_result_member(const struct etcd_result *result, size_t i)
 {
     bool has_members = result->kind >= ETCD_MEMBER_LIST && result->kind <= ETCD_MEMBER_PROMOTE;
-    return has_members ? item(result, i) : NULL;
+    return has_members ? item_at(result, i) : NULL;
 }
 
 const struct etcd_alarm *etcd_result_alarm(const struct etcd_result *result, size_t i)
 {
     bool has_alarms = result->kind == ETCD_ALARM_LIST || result->kind == ETCD_ALARM_DISARM;
-    return has_alarms ? item(result, i) : NULL;
+    return has_alarms ? item_at(result, i) : NULL;
 }
 
 const struct etcd_status *etcd_result_status(const struct etcd_result *result)
 {
-    return result->kind == ETCD_STATUS ? kept_of(result)->status : NULL;
+    return result->kind == ETCD_STATUS ? storage_of(result)->status : NULL;
 }
 
 const struct etcd_hash *etcd_result_hash(const struct etcd_result *result)
 {
-    return result->kind == ETCD_HASH ? kept_of(result)->hash : NULL;
+    return result->kind == ETCD_HASH ? storage_of(result)->hash : NULL;
 }
 
 const char *etcd_result_name(const struct etcd_result *result, size_t i)
 {
     bool has_names = result->kind == ETCD_USER_LIST || result->kind == ETCD_USER_GET ||
                      result->kind == ETCD_ROLE_LIST;
-    return has_names ? item(result, i) : NULL;
+    return has_names ? item_at(result, i) : NULL;
 }
 
 const struct etcd_permission *etcd_result_permission(const struct etcd_result *result, size_t i)
 {
-    return result->kind == ETCD_ROLE_GET ? item(result, i) : NULL;
+    return result->kind == ETCD_ROLE_GET ? item_at(result, i) : NULL;
 }
 
 /* ---- life cycle -------------------------------------------------------------------------- */
@@ -325,22 +326,22 @@ struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
 {
     struct arena arena; /* holds the result itself, so a small result takes one allocation */
     arena_init(&arena);
-    struct kept_result *kept = ARENA_NEW(&arena, struct kept_result);
-    struct etcd_result *out = &kept->result;
-    kept->arena = arena;
-    atomic_init(&kept->refs, 1);
+    struct result_storage *storage = ARENA_NEW(&arena, struct result_storage);
+    struct etcd_result *out = &storage->result;
+    storage->arena = arena;
+    atomic_init(&storage->refs, 1);
     switch (kind) {
     case ETCD_GET:
-        set_get(&kept->arena, out, reply);
+        set_get(&storage->arena, out, reply);
         break;
     case ETCD_PUT:
-        set_put(&kept->arena, out, reply);
+        set_put(&storage->arena, out, reply);
         break;
     case ETCD_DELETE:
-        set_delete(&kept->arena, out, reply);
+        set_delete(&storage->arena, out, reply);
         break;
     case ETCD_TXN:
-        set_txn(&kept->arena, out, reply);
+        set_txn(&storage->arena, out, reply);
         break;
     case ETCD_COMPACT:
         set_header(out, ((const Etcdserverpb__CompactionResponse *)reply)->header);
@@ -352,7 +353,7 @@ struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
         set_header(out, ((const Etcdserverpb__LeaseRevokeResponse *)reply)->header);
         break;
     case ETCD_LEASE_TTL:
-        set_ttl(&kept->arena, out, reply);
+        set_ttl(&storage->arena, out, reply);
         break;
     case ETCD_LEASE_RENEW:
         set_header(out, ((const Etcdserverpb__LeaseKeepAliveResponse *)reply)->header);
@@ -360,17 +361,17 @@ struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
         out->ttl_s = ((const Etcdserverpb__LeaseKeepAliveResponse *)reply)->ttl;
         break;
     case ETCD_LEASE_LIST:
-        set_leases(&kept->arena, out, reply);
+        set_leases(&storage->arena, out, reply);
         break;
     case ETCD_ALARM_LIST:
     case ETCD_ALARM_DISARM:
-        set_alarms(kept, reply);
+        set_alarms(storage, reply);
         break;
     case ETCD_STATUS:
-        set_status(kept, reply);
+        set_status(storage, reply);
         break;
     case ETCD_HASH:
-        set_hash(kept, reply);
+        set_hash(storage, reply);
         break;
     case ETCD_MEMBER_LIST:
     case ETCD_MEMBER_ADD:
@@ -379,7 +380,7 @@ struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
     case ETCD_MEMBER_PROMOTE:
     case ETCD_DEFRAGMENT:
     case ETCD_MOVE_LEADER:
-        set_cluster(kept, kind, reply);
+        set_cluster(storage, kind, reply);
         break;
     case ETCD_AUTH_ENABLE:
     case ETCD_AUTH_DISABLE:
@@ -396,8 +397,9 @@ struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
     case ETCD_ROLE_LIST:
     case ETCD_ROLE_GRANT:
     case ETCD_ROLE_REVOKE:
+        /* Every auth response begins with its header, so one struct type serves to read it. */
         set_header(out, ((const Etcdserverpb__AuthEnableResponse *)reply)->header);
-        kept->items = etcd__auth_items(&kept->arena, kind, reply, &kept->item_count);
+        storage->items = etcd__auth_items(&storage->arena, kind, reply, &storage->item_count);
         break;
     }
     out->kind = kind;
@@ -406,18 +408,18 @@ struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
 
 struct etcd_result *etcd_result_keep(const struct etcd_result *result)
 {
-    struct kept_result *kept = (struct kept_result *)(uintptr_t)kept_of(result);
-    atomic_fetch_add(&kept->refs, 1);
-    return &kept->result;
+    struct result_storage *storage = (struct result_storage *)(uintptr_t)storage_of(result);
+    atomic_fetch_add(&storage->refs, 1);
+    return &storage->result;
 }
 
 void etcd_result_free(struct etcd_result **result)
 {
     if (*result != NULL) {
-        struct kept_result *kept = CONTAINER_OF(*result, struct kept_result, result);
+        struct result_storage *storage = CONTAINER_OF(*result, struct result_storage, result);
         *result = NULL;
-        if (atomic_fetch_sub(&kept->refs, 1) == 1) {
-            struct arena arena = kept->arena;
+        if (atomic_fetch_sub(&storage->refs, 1) == 1) {
+            struct arena arena = storage->arena;
             arena_fini(&arena);
         }
     }

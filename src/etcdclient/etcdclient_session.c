@@ -1,5 +1,11 @@
-/* Sessions. A session is a lease that is kept alive, with the locks and elections (claims) that are being acquired
- * under it. */
+/* Sessions. A session is a lease that is kept alive (client/lock/session.h), with the locks and elections (claims)
+ * that are being acquired under it. Opening and closing are each one call (etcdclient_call.c).
+ *
+ * A session is lost, permanently, in one of two ways:
+ *  1. The loop notices that the lease is gone or may be: session_lost() aborts the claims and calls the application.
+ *  2. etcd_session_is_lost(), on any thread, finds that `sure_until` has passed: the time until which the lease
+ *     certainly exists. It only sets is_lost. If a late renewal then succeeds, the timer `lapse` completes the loss
+ *     as in 1. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/lock/session.h"
@@ -11,6 +17,7 @@
 
 /* ---- opening ----------------------------------------------------------------------------- */
 
+/* The call that opens a session. */
 struct opening {
     struct etcd__call call;
     struct etcd_session *session;
@@ -18,6 +25,7 @@ struct opening {
     etcd_session_fn *done; /* the callback of etcd_session_open_async() */
 };
 
+/* Finishes the opening call, when the lease has had its first renewal or could not be granted. */
 static void session_ready(struct client_session *client_session, const char *error, void *ctx)
 {
     struct etcd_session *session = ctx;
@@ -30,7 +38,7 @@ static void session_ready(struct client_session *client_session, const char *err
         etcd__finish(&opening->call, ETCD_OK, "");
         return;
     }
-    char *text = mem_printf("%s", error);
+    char *text = mem_printf("%s", error); /* `error` may belong to the session */
     client_session_free(&session->session);
     etcd__finish(&opening->call, etcd__code_of(text), text);
     mem_free(text);
@@ -51,6 +59,7 @@ static void opening_timed_out(struct timer *timer)
     etcd__finish(&opening->call, ETCD_DEADLINE_EXCEEDED, "context deadline exceeded");
 }
 
+/* The event that calls the application's callback for a lost session. */
 static void report_loss(struct etcd__task *event)
 {
     struct etcd_session *session = CONTAINER_OF(event, struct etcd_session, event);
@@ -76,14 +85,15 @@ static void session_lost(struct client_session *client_session, const char *text
     }
 }
 
-static void session_lapsed(struct timer *timer)
+static void on_lapse_timer(struct timer *timer)
 {
     struct etcd_session *session = CONTAINER_OF(timer, struct etcd_session, lapse);
     client_session_free(&session->session);
     session_lost(NULL, ETCD__SESSION_EXPIRED, session);
 }
 
-/* A late renewal does not revive a session that the program has seen as lost. */
+/* Extends `sure_until` after a renewal. If the application has already seen the session as lost, it ends the session
+ * instead, from a timer, because this callback must not free it. */
 static void session_renewed(struct client_session *client_session, void *ctx)
 {
     struct etcd_session *session = ctx;
@@ -133,7 +143,7 @@ static void opening_init(struct opening *opening, struct etcd_client *client, in
     session->ttl_s = ttl_s;
     session->monitor = posix_monitor_new();
     list_init(&session->claims);
-    timer_init(&session->lapse, session_lapsed);
+    timer_init(&session->lapse, on_lapse_timer);
     etcd__task_init(&session->event, report_loss);
     etcd__call_init(&opening->call, client, opening_start, limits, client->config.timeout_ms);
     opening->call.abandon = opening_abandon;
@@ -191,31 +201,33 @@ void etcd_session_open_async(struct etcd_client *client, int64_t ttl_s, etcd_ses
 
 /* ---- closing ----------------------------------------------------------------------------- */
 
-struct session_ending {
+/* The call that closes a session and revokes its lease. */
+struct closing {
     struct etcd__call call;
     struct etcd_session *session;
     struct client_rpc *rpc;
     struct timer timer;
 };
 
-static void revoked(void *ctx, const struct client_result *result, void *reply)
+static void on_revoked(void *ctx, const struct client_result *result, void *reply)
 {
-    struct session_ending *ending = ctx;
+    struct closing *closing = ctx;
     (void)reply;
-    ending->rpc = NULL;
-    timer_stop(ending->call.client->loop, &ending->timer);
-    etcd__finish(&ending->call, (int)result->status, result->error);
+    closing->rpc = NULL;
+    timer_stop(closing->call.client->loop, &closing->timer);
+    etcd__finish(&closing->call, (int)result->status, result->error);
 }
 
 /* Stops waiting for the revocation. The request is still sent once the server is reachable, unless the handle is
  * closed first. */
-static void revoke_later(struct timer *timer)
+static void on_revoke_timeout(struct timer *timer)
 {
-    struct session_ending *ending = CONTAINER_OF(timer, struct session_ending, timer);
-    client_rpc_forget(&ending->rpc);
-    etcd__finish(&ending->call, ETCD_DEADLINE_EXCEEDED, "context deadline exceeded");
+    struct closing *closing = CONTAINER_OF(timer, struct closing, timer);
+    client_rpc_forget(&closing->rpc);
+    etcd__finish(&closing->call, ETCD_DEADLINE_EXCEEDED, "context deadline exceeded");
 }
 
+/* Aborts the pending claims, and stops renewing the lease. */
 static void session_stop(struct etcd_session *session)
 {
     session->client->lease_count--;
@@ -224,59 +236,63 @@ static void session_stop(struct etcd_session *session)
     client_session_free(&session->session);
 }
 
-static void ending_start(struct etcd__call *call)
+static void closing_start(struct etcd__call *call)
 {
-    struct session_ending *ending = CONTAINER_OF(call, struct session_ending, call);
-    struct etcd_session *session = ending->session;
+    struct closing *closing = CONTAINER_OF(call, struct closing, call);
+    struct etcd_session *session = closing->session;
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     session_stop(session);
     request.id = session->lease;
-    ending->rpc = client_rpc_start(call->client->client, METHOD_LEASE_REVOKE, &request, UINT64_MAX,
-                                   revoked, ending);
-    client_rpc_persist(ending->rpc, true); /* No other lease gets a session's ID. */
+    closing->rpc = client_rpc_start(call->client->client, METHOD_LEASE_REVOKE, &request, UINT64_MAX,
+                                    on_revoked, closing);
+    /* Retry the revocation across outages. That is safe, because no other lease gets a session's ID. */
+    client_rpc_persist(closing->rpc, true);
     if (etcd_session_is_lost(session)) {
-        /* The lease may still exist, but the cluster is probably unreachable. */
-        client_rpc_forget(&ending->rpc);
+        /* Do not wait for the revocation: the lease may still exist, but the cluster is probably unreachable. */
+        client_rpc_forget(&closing->rpc);
         etcd__finish(call, ETCD_OK, "");
         return;
     }
-    timer_init(&ending->timer, revoke_later);
-    timer_start(call->client->loop, &ending->timer, etcd__deadline(call->client, call->timeout_ms));
+    timer_init(&closing->timer, on_revoke_timeout);
+    timer_start(call->client->loop, &closing->timer,
+                etcd__deadline(call->client, call->timeout_ms));
 }
 
-static void ending_abandon(struct etcd__call *call)
+static void closing_abandon(struct etcd__call *call)
 {
-    struct session_ending *ending = CONTAINER_OF(call, struct session_ending, call);
-    if (ending->rpc == NULL) {
-        session_stop(ending->session); /* The handle was closing before this call could start. */
+    struct closing *closing = CONTAINER_OF(call, struct closing, call);
+    if (closing->rpc == NULL) {
+        session_stop(closing->session); /* The handle was closing before this call could start. */
     }
-    timer_stop(call->client->loop, &ending->timer);
-    client_rpc_forget(&ending->rpc);
+    timer_stop(call->client->loop, &closing->timer);
+    client_rpc_forget(&closing->rpc);
 }
 
-static void ending_done(struct etcd__call *call)
+static void closing_done(struct etcd__call *call)
 {
-    struct session_ending *ending = CONTAINER_OF(call, struct session_ending, call);
-    etcd__untell(call->client, &ending->session->event);
-    session_free(ending->session);
-    mem_free(ending);
+    struct closing *closing = CONTAINER_OF(call, struct closing, call);
+    /* withdraws the loss event, or waits until it has run */
+    etcd__untell(call->client, &closing->session->event);
+    session_free(closing->session);
+    mem_free(closing);
 }
 
 static void session_close(struct etcd_session *session)
 {
-    struct session_ending *ending = NEW(struct session_ending);
-    etcd__call_init(&ending->call, session->client, ending_start, NULL, REVOKE_TIMEOUT_MS);
-    ending->call.abandon = ending_abandon;
-    ending->session = session;
+    struct closing *closing = NEW(struct closing);
+    etcd__call_init(&closing->call, session->client, closing_start, NULL, REVOKE_TIMEOUT_MS);
+    closing->call.abandon = closing_abandon;
+    closing->session = session;
+    /* A callback must not block, so close in the background. */
     if (etcd__is_current(session->client)) {
         session->is_closed = true;
         etcd__untell(session->client, &session->event);
         etcd__end_claims(session, ETCD_CLOSED, "the session is closed");
-        etcd__call_post(&ending->call, ending_done);
+        etcd__call_post(&closing->call, closing_done);
         return;
     }
-    (void)etcd__call_wait(&ending->call, NULL); /* if the revocation fails, the lease expires */
-    ending_done(&ending->call);
+    (void)etcd__call_wait(&closing->call, NULL); /* if the revocation fails, the lease expires */
+    closing_done(&closing->call);
 }
 
 void etcd_session_close(struct etcd_session **out)

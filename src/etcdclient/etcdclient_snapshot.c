@@ -3,7 +3,7 @@
  * The server ends the stream with the SHA-256 of the preceding bytes. The checksum is part of the snapshot file, and
  * is verified here.
  *
- * Received pieces are queued in order, and the stream is paused while more than QUEUE_HIGH bytes wait.
+ * Received pieces are queued in order, and the stream is paused while more than QUEUED_BYTES_MAX bytes wait.
  * etcd_snapshot_async() passes them to a callback; etcd_snapshot() takes them on the caller's thread and writes them
  * to a descriptor. The call finishes when the stream does. */
 #include "etcdclient/etcdclient_priv.h"
@@ -14,7 +14,7 @@
 #include "codec/proto/pb.h"
 #include "net/tls/tls_host.h"
 
-#define QUEUE_HIGH ((size_t)4 * 1024 * 1024)
+#define QUEUED_BYTES_MAX ((size_t)4 * 1024 * 1024)
 
 struct piece {
     struct list link;
@@ -23,12 +23,12 @@ struct piece {
 
 struct snapshot {
     struct etcd__call call;
-    struct etcd__task event; /* delivers queued pieces to `fn` */
-    struct etcd__task resume;
-    struct etcd__task stop; /* cancels the call after a write error */
-    struct etcd__task free; /* posted last, so it runs after the other tasks */
-    struct buf endpoint;
-    etcd_snapshot_fn *fn;
+    struct etcd__task event;  /* delivers queued pieces to `fn` */
+    struct etcd__task resume; /* unpauses the stream when the queue has drained */
+    struct etcd__task stop;   /* cancels the call after a write error */
+    struct etcd__task free;   /* posted last, so it runs after the other tasks */
+    struct buf endpoint;      /* empty: any */
+    etcd_snapshot_fn *fn;     /* the callback of etcd_snapshot_async(); NULL for etcd_snapshot() */
     void *ctx;
     /* Used only on the handle's thread. */
     struct client_stream stream;
@@ -40,11 +40,12 @@ struct snapshot {
     size_t queued; /* bytes */
     bool is_paused;
     bool is_resuming; /* `resume` is posted */
-    bool is_over;     /* the call has finished; etcd_snapshot() waits for this */
+    bool is_finished; /* the call has finished; etcd_snapshot() waits for this */
 };
 
 /* ---- the queue --------------------------------------------------------------------------- */
 
+/* Takes the next piece, or returns NULL. When the queue of a paused stream is empty, it posts `resume`. */
 static struct piece *dequeue(struct snapshot *snapshot)
 {
     struct piece *piece = NULL;
@@ -89,6 +90,7 @@ static void deliver_pieces(struct etcd__task *event)
     }
 }
 
+/* Queues a piece, pauses the stream if the queue is full, and wakes the reader or delivers the event. */
 static void enqueue(struct snapshot *snapshot, struct slice bytes)
 {
     struct piece *piece = NEW(struct piece);
@@ -97,7 +99,7 @@ static void enqueue(struct snapshot *snapshot, struct slice bytes)
     posix_monitor_enter(snapshot->monitor);
     list_add_tail(&snapshot->pieces, &piece->link);
     snapshot->queued += bytes.len;
-    bool is_full = snapshot->queued > QUEUE_HIGH && !snapshot->is_paused;
+    bool is_full = snapshot->queued > QUEUED_BYTES_MAX && !snapshot->is_paused;
     snapshot->is_paused = snapshot->is_paused || is_full;
     posix_monitor_notify(snapshot->monitor);
     posix_monitor_leave(snapshot->monitor);
@@ -116,13 +118,14 @@ static void snapshot_finish(struct snapshot *snapshot, int code, const char *tex
     timer_stop(snapshot->call.client->loop, &snapshot->timer);
     client_stream_cancel(&snapshot->stream);
     posix_monitor_enter(snapshot->monitor);
-    snapshot->is_over = true;
+    snapshot->is_finished = true;
     posix_monitor_notify(snapshot->monitor);
     posix_monitor_leave(snapshot->monitor);
     etcd__finish(&snapshot->call, code, text);
 }
 
-/* Returns the result of tls_host_enter(), and ends the call if that fails. */
+/* Guards a use of OpenSSL, up to tls_host_leave(). If the process is exiting and has shut OpenSSL down, it finishes
+ * the call and returns false. */
 static bool enter_openssl(struct snapshot *snapshot)
 {
     bool is_entered = tls_host_enter();
@@ -132,7 +135,7 @@ static bool enter_openssl(struct snapshot *snapshot)
     return is_entered;
 }
 
-/* Returns false if the call has ended. */
+/* Initializes the SHA-256 of the download. If that is impossible, it finishes the call and returns false. */
 static bool start_digest(struct snapshot *snapshot)
 {
     tls_host_attach();
@@ -229,13 +232,14 @@ static void snapshot_cancel(struct etcd__call *call)
                     "the call was canceled");
 }
 
+/* Stops the download because the handle is closing. etcd__close_call() then finishes the call. */
 static void snapshot_abandon(struct etcd__call *call)
 {
     struct snapshot *snapshot = CONTAINER_OF(call, struct snapshot, call);
     timer_stop(call->client->loop, &snapshot->timer);
     client_stream_cancel(&snapshot->stream);
     posix_monitor_enter(snapshot->monitor);
-    snapshot->is_over = true;
+    snapshot->is_finished = true;
     posix_monitor_notify(snapshot->monitor);
     posix_monitor_leave(snapshot->monitor);
 }
@@ -243,7 +247,7 @@ static void snapshot_abandon(struct etcd__call *call)
 static void snapshot_stop(struct etcd__task *task)
 {
     struct snapshot *snapshot = CONTAINER_OF(task, struct snapshot, stop);
-    if (!snapshot->is_over) {
+    if (!snapshot->is_finished) {
         snapshot_cancel(&snapshot->call);
     }
 }
@@ -285,7 +289,7 @@ static struct snapshot *snapshot_new(struct etcd_client *client, struct etcd_sli
 static struct piece *await_piece(struct snapshot *snapshot)
 {
     posix_monitor_enter(snapshot->monitor);
-    while (list_empty(&snapshot->pieces) && !snapshot->is_over) {
+    while (list_empty(&snapshot->pieces) && !snapshot->is_finished) {
         posix_monitor_wait(snapshot->monitor, UINT64_MAX);
     }
     posix_monitor_leave(snapshot->monitor);
@@ -296,25 +300,26 @@ int etcd_snapshot(struct etcd_client *client, struct etcd_slice endpoint, int fd
                   const struct etcd_limits *limits, struct etcd_error *error)
 {
     struct errbuf why = {{0}};
-    bool is_written = true;
+    bool is_write_ok = true;
     int code = etcd__may_wait(client, error);
     if (code != ETCD_OK) {
         return code;
     }
     struct snapshot *snapshot = snapshot_new(client, endpoint, limits);
-    etcd__ref(client);
+    etcd__ref(client); /* Another thread may close the handle meanwhile. */
     etcd__post(client, &snapshot->call.task);
+    /* After a write error, cancel the download and discard the remaining pieces. */
     for (struct piece *piece = await_piece(snapshot); piece != NULL;
          piece = await_piece(snapshot)) {
-        if (is_written && posix_write_all(fd, buf_slice(&piece->bytes), &why) != ERR_OK) {
-            is_written = false;
+        if (is_write_ok && posix_write_all(fd, buf_slice(&piece->bytes), &why) != ERR_OK) {
+            is_write_ok = false;
             etcd__post(client, &snapshot->stop);
         }
         piece_free(piece);
     }
-    posix_gate_wait(&snapshot->call.task.gate);
-    code = is_written ? etcd__error(error, snapshot->call.error.code, snapshot->call.error.text)
-                      : etcd__error(error, ETCD_INTERNAL, why.text);
+    posix_gate_wait(&snapshot->call.task.gate); /* until etcd__finish() has stored the result */
+    code = is_write_ok ? etcd__error(error, snapshot->call.error.code, snapshot->call.error.text)
+                       : etcd__error(error, ETCD_INTERNAL, why.text);
     etcd__post(client, &snapshot->free);
     etcd__unref(client);
     return code;
