@@ -1,6 +1,9 @@
 /* Advice for a rejected command line. It parses the arguments again instead of interpreting the error, because
  * cobra's error often names the wrong word: "etcdctl --ca-file ca.pem --no-sync get foo" is reported as the unknown
- * command "foo". */
+ * command "foo".
+ *
+ * check_words() walks the arguments. For an unknown command or flag, every known name gets a rank, and those with
+ * the best rank are suggested. A hint of the program's advisor takes precedence, except over RANK_REARRANGED. */
 #include "cli/advice.h"
 
 #include "base/edits.h"
@@ -12,7 +15,7 @@
 
 /* How well a candidate fits; a lower rank is better. */
 enum rank {
-    RANK_REARRANGED, /* "list members", "member-list" */
+    RANK_REARRANGED, /* the right words in another form: "list members", "member-list" */
     RANK_SYNONYM,
     RANK_ONE_EDIT,
     RANK_ELSEWHERE, /* the exact name, under another command */
@@ -28,7 +31,9 @@ struct candidates {
     struct buf last;
 };
 
-static void offer(struct candidates *best, enum rank rank, const char *lead, const char *name)
+/* Adds <prefix><name> to the candidates if its rank equals theirs, or replaces them if it is better. */
+static void consider_candidate(struct candidates *best, enum rank rank, const char *prefix,
+                               const char *name)
 {
     if (rank == RANK_NONE || rank > best->rank) {
         return;
@@ -40,15 +45,16 @@ static void offer(struct candidates *best, enum rank rank, const char *lead, con
     }
     best->rank = rank;
     buf_reset(&best->last);
-    buf_printf(&best->last, "%s%s", lead, name);
+    buf_printf(&best->last, "%s%s", prefix, name);
 }
 
-static void offer_command(struct candidates *best, enum rank rank, const struct command_path *path)
+static void consider_command(struct candidates *best, enum rank rank,
+                             const struct command_path *path)
 {
     struct buf name = {0};
     command_name(path, &name);
     buf_append_byte(&name, '\'');
-    offer(best, rank, "'", buf_cstr(&name));
+    consider_candidate(best, rank, "'", buf_cstr(&name));
     buf_fini(&name);
 }
 
@@ -69,7 +75,8 @@ static void candidates_fini(struct candidates *best)
     buf_fini(&best->last);
 }
 
-static bool is_part(const char *part, const char *whole)
+/* Returns true if `part` begins `whole`, or ends it after a hyphen. */
+static bool is_prefix_or_suffix(const char *part, const char *whole)
 {
     enum { PART_LEN_MIN = 3 };
     size_t len = strlen(part);
@@ -79,8 +86,8 @@ static bool is_part(const char *part, const char *whole)
             (whole[whole_len - len - 1] == '-' && strcmp(whole + whole_len - len, part) == 0));
 }
 
-/* Two edits turn a short word into almost any other, so for a short word they count only if all its characters occur
- * in `name`. */
+/* Ranks `name` as a correction of the misspelled `typed`. Two edits turn a short word into almost any other, so for
+ * a short word they count only if all its characters occur in `name`. */
 static enum rank rank_spelling(const char *typed, const char *name)
 {
     enum { SHORT_LEN_MAX = 5 };
@@ -89,7 +96,7 @@ static enum rank rank_spelling(const char *typed, const char *name)
     if (edits <= 1 && len > 1) {
         return RANK_ONE_EDIT;
     }
-    if (is_part(typed, name) || is_part(name, typed)) {
+    if (is_prefix_or_suffix(typed, name) || is_prefix_or_suffix(name, typed)) {
         return RANK_PART;
     }
     return edits == 2 && (len > SHORT_LEN_MAX || (len > 1 && strspn(typed, name) == len))
@@ -119,6 +126,7 @@ static bool next_command(struct command_path *path)
     }
 }
 
+/* Appends the advisor's explanation of an unknown word, and returns true if it has one. */
 static bool explain_word(const struct advisor *advisor, const struct command_path *path,
                          const char *word, struct buf *out)
 {
@@ -179,7 +187,7 @@ static bool is_synonym(const char *typed, const char *name)
     return false;
 }
 
-/* `typed` is unknown to `parent`, and `next` follows it. */
+/* Ranks a command as a correction of `typed`, which is no subcommand of `parent`. `next` is the word after `typed`. */
 static enum rank rank_command(const struct command *parent, const char *typed, const char *next,
                               const struct command_path *candidate)
 {
@@ -191,6 +199,7 @@ static enum rank rank_command(const struct command *parent, const char *typed, c
     char joined[EDITS_LEN_MAX];
     snprintf(joined, sizeof(joined), "%s-%s", group->name, name);
     bool is_same = edit_distance(typed, name) == 0;
+    /* The command is under another parent. Look for "member-list" or "list member" in place of "member list". */
     if (edit_distance(typed, joined) <= 1 ||
         ((is_same || is_synonym(typed, name)) && edit_distance(next, group->name) <= 1)) {
         return RANK_REARRANGED;
@@ -222,13 +231,14 @@ static void list_subcommands(const struct command_path *path, struct buf *out)
     buf_append_str(out, ".\n");
 }
 
+/* Appends suggestions for the unknown command `typed`, and lists the subcommands if no suggestion is close. */
 static void advise_command(const struct advisor *advisor, const struct command_path *path,
                            const char *typed, const char *next, struct buf *out)
 {
     struct candidates best = {.rank = RANK_NONE};
     struct command_path other = {.steps = {path->steps[0]}, .depth = 1};
     while (next_command(&other)) {
-        offer_command(&best, rank_command(command_of(path), typed, next, &other), &other);
+        consider_command(&best, rank_command(command_of(path), typed, next, &other), &other);
     }
     if (best.rank == RANK_REARRANGED || !explain_word(advisor, path, typed, out)) {
         append_candidates(&best, "Did you mean ", "?\n", out);
@@ -251,45 +261,50 @@ static bool has_flag(const struct pflag_spec *specs, size_t count, const char *n
     return false;
 }
 
-/* `word` is the unknown flag with its dashes, and without a value. */
+/* Appends advice on an unknown flag: a similar flag of this command, or the commands that have this flag. `word` is
+ * the flag with its dashes, and without a value. */
 static void advise_flag(const struct advisor *advisor, const struct command_path *path,
                         const struct pflag_set *flags, const char *word, struct buf *out)
 {
     const char *name = word + strspn(word, "-");
-    struct candidates near = {.rank = RANK_NONE};
-    struct candidates owners = {.rank = RANK_NONE};
+    struct candidates similar_flags = {.rank = RANK_NONE};
+    struct candidates owning_commands = {.rank = RANK_NONE};
     for (size_t i = 0; i < pflag_count(flags); i++) {
         const char *known = pflag_at(flags, i)->spec->name;
-        offer(&near, edit_distance(name, known) == 0 ? RANK_REARRANGED : rank_spelling(name, known),
-              "--", known);
+        consider_candidate(&similar_flags,
+                           edit_distance(name, known) == 0 ? RANK_REARRANGED
+                                                           : rank_spelling(name, known),
+                           "--", known);
     }
     struct command_path other = {.steps = {path->steps[0]}, .depth = 1};
     while (next_command(&other)) {
         const struct command *owner = command_of(&other);
         if (has_flag(owner->flags, owner->flag_count, name) ||
             has_flag(owner->shared_flags, owner->shared_flag_count, name)) {
+            /* Prefer a command under the same top-level command. */
             bool is_related = path->depth > 1 && other.steps[1] == path->steps[1];
-            offer_command(&owners, is_related ? RANK_SYNONYM : RANK_ELSEWHERE, &other);
+            consider_command(&owning_commands, is_related ? RANK_SYNONYM : RANK_ELSEWHERE, &other);
         }
     }
-    if (near.rank != RANK_REARRANGED && explain_word(advisor, path, word, out)) {
+    if (similar_flags.rank != RANK_REARRANGED && explain_word(advisor, path, word, out)) {
         /* The advisor knows better than a guess from the spelling. */
-    } else if (near.rank < owners.rank) {
-        append_candidates(&near, "Did you mean ", "?\n", out);
-    } else if (owners.rank != RANK_NONE && command_of(path)->run == NULL) {
+    } else if (similar_flags.rank < owning_commands.rank) {
+        append_candidates(&similar_flags, "Did you mean ", "?\n", out);
+    } else if (owning_commands.rank != RANK_NONE && command_of(path)->run == NULL) {
         buf_printf(out, "Put --%s after the command that it belongs to.\n", name);
-    } else if (owners.rank != RANK_NONE) {
+    } else if (owning_commands.rank != RANK_NONE) {
         buf_printf(out, "This command has no --%s; it is a flag of ", name);
-        append_candidates(&owners, "", ".\n", out);
+        append_candidates(&owning_commands, "", ".\n", out);
     } else if (out->len == 0 && command_of(path)->run != NULL &&
                strstr(command_of(path)->use, "<value>") != NULL) {
-        /* Elsewhere the word is rather a wrong flag. As the first key of a range, it would widen a deletion. */
+        /* Suggest "--" only for commands that take a <value>. Elsewhere the word is probably a wrong flag, and as
+         * the first key of a range it would widen a deletion. */
         buf_append_str(out, "If an argument begins with a dash, put -- after the flags: ");
         command_name(path, out);
         buf_append_str(out, " -- ARGUMENTS\n");
     }
-    candidates_fini(&near);
-    candidates_fini(&owners);
+    candidates_fini(&similar_flags);
+    candidates_fini(&owning_commands);
 }
 
 /* Appends advice on a flag's value, unless it is valid. `value` is NULL if it is missing. */
@@ -300,22 +315,23 @@ static void advise_value(struct pflag_set *flags, struct pflag *flag, const char
     struct buf ignored = {0};
     bool is_valid = value != NULL && pflag_set_value(flags, flag, value, &ignored) == ERR_OK;
     buf_fini(&ignored);
-    char lead[EDITS_LEN_MAX];
-    snprintf(lead, sizeof(lead), "--%s=", spec->name);
+    char prefix[EDITS_LEN_MAX];
+    snprintf(prefix, sizeof(prefix), "--%s=", spec->name);
     if (value == NULL) {
-        buf_printf(out, "Give %sVALUE: %s.\n", lead, spec->usage);
+        buf_printf(out, "Give %sVALUE: %s.\n", prefix, spec->usage);
     } else if (is_valid) {
         return;
     } else if (spec->type == PFLAG_BOOL) {
-        value_advise_bool(lead, out);
+        value_advise_bool(prefix, out);
     } else if (spec->type == PFLAG_INT64 || spec->type == PFLAG_UINT64) {
-        value_advise_number(lead, spec->usage, value, out);
+        value_advise_number(prefix, spec->usage, value, out);
     } else if (spec->type == PFLAG_DURATION || spec->type == PFLAG_INTERVAL) {
-        value_advise_duration(lead, value, out);
+        value_advise_duration(prefix, value, out);
     }
 }
 
-/* Checks one word with a dash. Returns true if it takes `next`, which is NULL at the end of the line. */
+/* Appends advice on one word that begins with a dash, if it is wrong. Returns true if the word consumes `next` as
+ * its value. `next` is NULL at the end of the line. */
 static bool check_flag(const struct advisor *advisor, const struct command_path *path,
                        struct pflag_set *flags, const char *word, const char *next, struct buf *out)
 {
@@ -325,15 +341,17 @@ static bool check_flag(const struct advisor *advisor, const struct command_path 
     bool is_long = word[1] == '-';
     struct pflag *flag =
         is_long ? pflag_find(flags, slice_str(name + 2)) : pflag_find_short(flags, word[1]);
-    bool is_run = !is_long && strlen(name) > 2; /* "-wjson", "-in" or "-prefix" */
-    if (flag == NULL || (is_run && pflag_find(flags, slice_str(name + 1)) != NULL)) {
+    bool has_several_letters = !is_long && strlen(name) > 2; /* "-wjson", "-in" or "-prefix" */
+    /* The flag is unknown, or is a long flag with a single dash. Assume that a following plain word is its value. */
+    if (flag == NULL || (has_several_letters && pflag_find(flags, slice_str(name + 1)) != NULL)) {
         advise_flag(advisor, path, flags, name, out);
         return equals == NULL && next != NULL && next[0] != '-';
     }
     bool is_bool = pflag_value_optional(flag->spec);
-    if (is_run) {
+    if (has_several_letters) {
         return false;
     }
+    /* Detect "--flag =value" and "--flag= value". */
     if (next != NULL && (equals == NULL ? next[0] == '=' : equals[1] == 0 && next[0] != '-')) {
         buf_printf(out, "Write %s=VALUE without spaces around the '='.\n", name);
         return true;
@@ -349,6 +367,7 @@ static bool check_flag(const struct advisor *advisor, const struct command_path 
         advise_value(flags, flag, is_missing ? NULL : next, out);
         return true;
     }
+    /* Detect "--flag true": a boolean flag takes its value only after '='. */
     if (next != NULL && value_is_among(next, "true false")) {
         snprintf(name, sizeof(name), "--%s=", flag->spec->name);
         value_advise_bool(name, out);
@@ -388,8 +407,9 @@ static void check_words(const struct advisor *advisor, const struct command_path
     pflag_set_free(&flags);
 }
 
-/* Compares with the usage line, in which <a> is required and [b] is optional. Alternatives and remarks end it. */
-static bool has_wrong_count(const struct command_call *call)
+/* Returns true if the number of arguments contradicts the usage line, in which <a> is required, [b] is optional and
+ * "..." repeats. The line is read up to the first '(' or '|'. */
+static bool has_wrong_arg_count(const struct command_call *call)
 {
     const char *use = command_of(call->path)->use;
     size_t required = 0;
@@ -402,7 +422,7 @@ static bool has_wrong_count(const struct command_call *call)
     return count < required || (count > required + optional && strstr(use, "...") == NULL);
 }
 
-static void append_form(const struct command_path *path, struct buf *out)
+static void append_usage(const struct command_path *path, struct buf *out)
 {
     const struct command *command = command_of(path);
     if (command->run == NULL) {
@@ -420,7 +440,7 @@ static void append_form(const struct command_path *path, struct buf *out)
     }
 }
 
-static void append_pointer(const struct command_path *path, struct buf *out)
+static void append_help_pointer(const struct command_path *path, struct buf *out)
 {
     buf_append_str(out, "Run '");
     command_name(path, out);
@@ -433,10 +453,10 @@ void advice_for_words(const struct command_program *program, const struct comman
     struct buf advice = {0};
     check_words(program->advisor, path, words, count, &advice);
     if (advice.len == 0) {
-        append_form(path, &advice);
+        append_usage(path, &advice);
     }
     buf_append_slice(out, buf_slice(&advice));
-    append_pointer(path, out);
+    append_help_pointer(path, out);
     buf_fini(&advice);
 }
 
@@ -446,13 +466,14 @@ void advice_for_failure(const struct command_call *call, int code, struct buf *o
     struct buf specific = {0};
     struct buf advice = {0};
     if (advisor != NULL && advisor->explain_failure(call, code, &specific)) {
-        /* A misplaced word also shifts the arguments, so it is the likelier cause. */
+        /* Prefer advice on the words to the advisor's: a misplaced word also shifts the arguments, so it is the
+         * likelier cause. */
         check_words(advisor, call->path, call->raw_args, call->raw_count, &advice);
         buf_append_slice(out, buf_slice(advice.len > 0 ? &advice : &specific));
-        if (advice.len + specific.len == 0 && has_wrong_count(call)) {
-            append_form(call->path, out);
+        if (advice.len + specific.len == 0 && has_wrong_arg_count(call)) {
+            append_usage(call->path, out);
         }
-        append_pointer(call->path, out);
+        append_help_pointer(call->path, out);
     }
     buf_fini(&specific);
     buf_fini(&advice);

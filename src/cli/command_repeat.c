@@ -26,7 +26,8 @@ static bool is_listed(const char *const *names, const char *name)
     return false;
 }
 
-/* Appends the long flag at words[0], and returns the number of its words. */
+/* Appends the long flag at words[0] as --name or --name=value, unless it is secret or in `omitted`. Returns the
+ * number of words that it occupies. */
 static size_t repeat_flag(const struct command_call *call, const char *const *words,
                           const char *const *omitted, struct buf *out)
 {
@@ -35,20 +36,20 @@ static size_t repeat_flag(const struct command_call *call, const char *const *wo
     struct slice value = slice_split(slice_str(words[0] + 2), '=', &name);
     const struct pflag *flag = pflag_find(call->flags, name);
     ASSERT(flag != NULL); /* pflag_parse() has accepted the words. */
-    bool is_joined = strchr(words[0], '=') != NULL;
-    bool is_split = !is_joined && !pflag_value_optional(flag->spec);
-    value = is_split ? slice_str(words[1]) : value;
+    bool has_inline_value = strchr(words[0], '=') != NULL;
+    bool has_separate_value = !has_inline_value && !pflag_value_optional(flag->spec);
+    value = has_separate_value ? slice_str(words[1]) : value;
     if (slice_eq_str(name, "user")) {
-        slice_split(value, ':', &value);
+        slice_split(value, ':', &value); /* drop the password of name:password */
     }
     if (!is_listed(omitted, flag->spec->name) && !is_listed(secrets, flag->spec->name)) {
         buf_printf(out, " --%s", flag->spec->name);
-        if (is_joined || is_split) {
+        if (has_inline_value || has_separate_value) {
             buf_append_byte(out, '=');
             command_quote(value, out);
         }
     }
-    return is_split ? 2 : 1;
+    return has_separate_value ? 2 : 1;
 }
 
 /* Returns true for a word of short flags whose last one takes the next word, such as "-w". */
@@ -74,18 +75,18 @@ static void repeat_words(const char *const *words, size_t count, struct buf *out
 void command_repeat(const struct command_call *call, const char *const *omitted, const char *added,
                     struct buf *out)
 {
-    size_t at = 0;
+    size_t index = 0;
     command_name(call->path, out);
-    while (at < call->raw_count && strcmp(call->raw_args[at], "--") != 0) {
-        const char *const *words = call->raw_args + at;
+    while (index < call->raw_count && strcmp(call->raw_args[index], "--") != 0) {
+        const char *const *words = call->raw_args + index;
         if (strncmp(words[0], "--", 2) == 0) {
-            at += repeat_flag(call, words, omitted, out);
+            index += repeat_flag(call, words, omitted, out);
         } else {
             size_t count = takes_next_word(call, words[0]) ? 2 : 1;
             repeat_words(words, count, out);
-            at += count;
+            index += count;
         }
     }
     buf_printf(out, " %s", added);
-    repeat_words(call->raw_args + at, call->raw_count - at, out);
+    repeat_words(call->raw_args + index, call->raw_count - index, out);
 }

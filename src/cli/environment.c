@@ -22,23 +22,24 @@ static bool is_same_name(const char *a, const char *b)
     return strncmp(a, b, len) == 0 && b[len] == '=';
 }
 
-static size_t add(const char **list, size_t count, const char *line)
+/* Appends a "NAME=value" entry, after removing an earlier one with the same name. Returns the new count. */
+static size_t append_replacing(const char **list, size_t count, const char *entry)
 {
     for (size_t i = 0; i < count; i++) {
-        if (is_same_name(line, list[i])) {
+        if (is_same_name(entry, list[i])) {
             count--;
             memmove((void *)&list[i], (const void *)&list[i + 1], (count - i) * sizeof(*list));
             break;
         }
     }
-    list[count] = line;
+    list[count] = entry;
     return count + 1;
 }
 
-static size_t count_lines(const char *const *lines)
+static size_t count_entries(const char *const *entries)
 {
     size_t count = 0;
-    while (lines[count] != NULL) {
+    while (entries[count] != NULL) {
         count++;
     }
     return count;
@@ -46,13 +47,13 @@ static size_t count_lines(const char *const *lines)
 
 const char **environment_join(const char *const *first, const char *const *then)
 {
-    const char **list = mem_array(count_lines(first) + count_lines(then) + 1, sizeof(*list));
+    const char **list = mem_array(count_entries(first) + count_entries(then) + 1, sizeof(*list));
     size_t count = 0;
     for (; *first != NULL; first++) {
-        count = add(list, count, *first);
+        count = append_replacing(list, count, *first);
     }
     for (; *then != NULL; then++) {
-        count = add(list, count, *then);
+        count = append_replacing(list, count, *then);
     }
     list[count] = NULL;
     return list;

@@ -1,3 +1,5 @@
+/* Writes roff with the man(7) macros: .TH title, .SH section, .SS subsection, .PP paragraph, .TP list item, .br line
+ * break, .RS/.RE indentation, and .nf/.fi around verbatim text. */
 #include "cli/manual.h"
 
 #include "base/mem.h"
@@ -32,6 +34,7 @@ void manual_text(const char *text, struct buf *out)
             buf_append_str(out, ".PP\n");
             continue;
         }
+        /* keeps a leading dot from starting a macro */
         buf_append_str(out, line.data[0] == '.' ? "\\&" : "");
         append_escaped(line, out);
         buf_append_byte(out, '\n');
@@ -45,6 +48,7 @@ void manual_text(const char *text, struct buf *out)
 void manual_begin(const char *name, const char *summary, const char *use, struct buf *out)
 {
     struct slice text = slice_str(summary);
+    /* drop the final period */
     text.len -= text.len > 0 && text.data[text.len - 1] == '.' ? 1 : 0;
     buf_append_str(out, ".TH ");
     for (const char *c = name; *c != 0; c++) {
@@ -86,19 +90,19 @@ static void append_flags(const struct pflag_spec *specs, size_t count, struct bu
 }
 
 /* Appends a command's usage as a heading: "etcdctl endpoint health [flags]". */
-static void append_heading(const struct command *command, const char *above, struct buf *out)
+static void append_heading(const struct command *command, const char *parent_name, struct buf *out)
 {
     buf_append_str(out, ".SS \"");
-    append_escaped(slice_str(above), out);
+    append_escaped(slice_str(parent_name), out);
     buf_append_byte(out, ' ');
     append_escaped(slice_str(command->use), out);
     buf_append_str(out, "\"\n");
 }
 
-/* Appends the subcommands of `parent` that are in `group`, or all if that is NULL. `above` is the parent's full
+/* Appends the subcommands of `parent` that are in `group`, or all if that is NULL. `parent_name` is the parent's full
  * name. */
-static void append_commands(const struct command *parent, const char *group, const char *above,
-                            struct buf *out)
+static void append_commands(const struct command *parent, const char *group,
+                            const char *parent_name, struct buf *out)
 {
     const struct command *child = NULL;
     while ((child = command_next_child(parent, child)) != NULL) {
@@ -107,7 +111,7 @@ static void append_commands(const struct command *parent, const char *group, con
             continue;
         }
         if (child->run != NULL || child->shared_flag_count > 0) {
-            append_heading(child, above, out);
+            append_heading(child, parent_name, out);
             append_escaped(slice_str(child->summary), out);
             buf_append_str(out, ".\n");
             if (child->long_text != NULL) {
@@ -123,17 +127,17 @@ static void append_commands(const struct command *parent, const char *group, con
             append_flags(child->shared_flags, child->shared_flag_count, out);
         }
         struct buf name = {0};
-        buf_printf(&name, "%s %s", above, child->name);
+        buf_printf(&name, "%s %s", parent_name, child->name);
         append_commands(child, NULL, buf_cstr(&name), out);
         buf_fini(&name);
     }
 }
 
-void manual_commands(const struct command *commands, size_t count, const char *above,
+void manual_commands(const struct command *commands, size_t count, const char *parent_name,
                      struct buf *out)
 {
     const struct command parent = {.children = commands, .child_count = count};
-    append_commands(&parent, NULL, above, out);
+    append_commands(&parent, NULL, parent_name, out);
 }
 
 void command_manual(const struct command *root, struct buf *out)

@@ -17,8 +17,8 @@ void manual_text(const char *text, struct buf *out);
 /* Writes a flag with its default and description. */
 void manual_flag(const struct pflag_spec *spec, struct buf *out);
 
-/* Writes the commands and their subcommands, sorted by name. `above` is the full name of their parent. */
-void manual_commands(const struct command *commands, size_t count, const char *above,
+/* Writes the commands and their subcommands, sorted by name. `parent_name` is the full name of their parent. */
+void manual_commands(const struct command *commands, size_t count, const char *parent_name,
                      struct buf *out);
 
 /* Writes the page of a program: each command with its flags, and then the global flags. */

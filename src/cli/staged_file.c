@@ -1,3 +1,10 @@
+/* The steps of a staged file:
+ *  1. open     deletes abandoned temporary files in the directory, then creates and locks a new one
+ *  2. seal     syncs it, and reopens it read-only
+ *  3. publish  links or renames it to its final name, and syncs the directory
+ *  4. close    unlinks the temporary name, if that still exists
+ *
+ * A "drop directory" is one that the user may write to but not read. `(void)!` marks a best-effort step. */
 #include "cli/staged_file.h"
 
 #include "base/mem.h"
@@ -9,12 +16,14 @@
 #define RANDOM_DIGITS 16
 #define SUFFIX ".part"
 
-/* A lock shows that a file's writer is alive. An unlocked file must also be this old, because opening and locking are
- * two steps, and some network file systems hide the locks of other hosts. A writer that loses its file fails. */
+/* Another command's temporary file is deleted only if it is unlocked, and has not been written for this long. The
+ * lock alone is no proof: opening and locking are two steps, and some network file systems hide the locks of other
+ * hosts. A live writer that loses its file reports an error. */
 #define ABANDONED_NS (60 * NS_PER_SEC)
+/* the same, on a file system without locks */
 #define ABANDONED_WITHOUT_LOCKS_NS (86400 * NS_PER_SEC)
 
-static bool is_temporary(const char *name)
+static bool is_temporary_name(const char *name)
 {
     return slice_starts(slice_str(name), SLICE(PREFIX)) &&
            strspn(name + strlen(PREFIX), "0123456789abcdef") == RANDOM_DIGITS &&
@@ -40,7 +49,7 @@ static void delete_if_abandoned(const char *name, void *ctx)
 {
     const struct staged_file *staged = ctx;
     char *path = mem_printf("%s/%s", staged->directory, name);
-    if (is_temporary(name) && is_abandoned(staged->env, path)) {
+    if (is_temporary_name(name) && is_abandoned(staged->env, path)) {
         (void)!disk_unlink(staged->env->disk, path, NULL);
     }
     mem_free(path);
@@ -56,7 +65,8 @@ FALLIBLE staged_file_open(struct staged_file *staged, struct env *env, const cha
                                         : mem_printf("%.*s", (int)(slash - path), path);
     staged->temporary = mem_printf("%s/" PREFIX "%0*" PRIx64 SUFFIX, staged->directory,
                                    RANDOM_DIGITS, env_random_u64(env));
-    /* A drop directory cannot be listed, and some file systems cannot lock. */
+    /* Ignore failures of the cleanup and of the lock: a drop directory cannot be listed, and some file systems
+     * cannot lock. */
     (void)!disk_list(env->disk, staged->directory, delete_if_abandoned, staged, NULL);
     posix_unlink_on_signal(staged->temporary);
     TRY(disk_open(env->disk, staged->temporary,
@@ -65,7 +75,8 @@ FALLIBLE staged_file_open(struct staged_file *staged, struct env *env, const cha
     return ERR_OK;
 }
 
-/* The lock becomes a shared one, which a database's reader takes too. On SMB, that would have forbidden the writes. */
+/* Reopens the file with a shared lock, so that the caller can verify it with a database reader, which takes a shared
+ * lock too. The lock was exclusive until now, because on SMB a shared lock forbids writes. */
 FALLIBLE staged_file_seal(struct staged_file *staged, struct errbuf *why)
 {
     TRY(file_sync(staged->file, why));
@@ -75,12 +86,14 @@ FALLIBLE staged_file_seal(struct staged_file *staged, struct errbuf *why)
     return ERR_OK;
 }
 
-static FALLIBLE take_name(const struct staged_file *staged, enum staged_mode mode,
-                          struct errbuf *why)
+/* Gives the temporary file its final name. */
+static FALLIBLE link_or_rename(const struct staged_file *staged, enum staged_mode mode,
+                               struct errbuf *why)
 {
     struct disk *disk = staged->env->disk;
     if (mode != STAGED_REPLACE) {
-        /* Unlike a rename, a link never replaces a file. Not every file system has links. */
+        /* Try a hard link first, because unlike a rename it never replaces a file. STAGED_EXCLUSIVE falls back to
+         * the rename, since not every file system has links. */
         enum err err = disk_link(disk, staged->temporary, staged->path, why);
         if (err == ERR_OK) {
             return ERR_OK;
@@ -98,8 +111,9 @@ static FALLIBLE take_name(const struct staged_file *staged, enum staged_mode mod
 FALLIBLE staged_file_publish(struct staged_file *staged, enum staged_mode mode, struct errbuf *why)
 {
     file_close(&staged->file); /* An SMB server may refuse to rename an open file. */
-    TRY(take_name(staged, mode, why));
-    /* An SMB share cannot sync a directory, and a drop directory cannot be opened. */
+    TRY(link_or_rename(staged, mode, why));
+    /* Tolerate a directory that cannot be synced: an SMB share does not support it, and a drop directory cannot be
+     * opened. */
     enum err err = disk_sync_dir(staged->env->disk, staged->directory, why);
     return err == ERR_FILE_SYSTEM || err == ERR_PERM ? ERR_OK : err;
 }

@@ -27,11 +27,11 @@ struct urfave_call {
     struct arena *arena;              /* lives until urfave_run() returns */
     const struct urfave_flag *flags;  /* including -h, and -v at the program's level */
     size_t flag_count;
-    struct value *values; /* one per flag */
-    struct goflag *names; /* one per name; a flag may have two names */
-    size_t *owners;       /* for each name, the index of its flag */
+    struct value *values;  /* one per flag */
+    struct goflag *names;  /* one per name; a flag may have two names */
+    size_t *flag_index_of; /* for each name, the index of its flag */
     size_t name_count;
-    struct goflag_set *set;
+    struct goflag_set *set; /* the parser, over `names` */
 };
 
 static const struct urfave_flag help_flag = {"help, h", URFAVE_BOOL, NULL, "show help"};
@@ -57,7 +57,7 @@ static enum err add_item(const struct goflag *flag, const char *text, struct err
     return ERR_OK;
 }
 
-static struct goflag spec_of(enum urfave_kind kind, const char *name, struct value *value)
+static struct goflag goflag_of(enum urfave_kind kind, const char *name, struct value *value)
 {
     switch (kind) {
     case URFAVE_BOOL:
@@ -76,6 +76,7 @@ static struct goflag spec_of(enum urfave_kind kind, const char *name, struct val
 
 #define NAMES_MAX 2 /* names per flag */
 
+/* Registers flag number `index` under each of its names, and sets its default. */
 static void add_flag(struct urfave_call *call, size_t index)
 {
     const struct urfave_flag *flag = &call->flags[index];
@@ -85,10 +86,11 @@ static void add_flag(struct urfave_call *call, size_t index)
     while (names.len > 0) {
         struct slice name;
         names = slice_split(names, ',', &name);
+        /* skip the space after the comma */
         names = names.len > 0 ? slice_skip(names, 1) : names;
         const char *text = arena_strndup(call->arena, (const char *)name.data, name.len);
-        call->owners[call->name_count] = index;
-        call->names[call->name_count++] = spec_of(flag->kind, text, value);
+        call->flag_index_of[call->name_count] = index;
+        call->names[call->name_count++] = goflag_of(flag->kind, text, value);
     }
     if (flag->initial != NULL) {
         enum err err = goflag_assign(&call->names[call->name_count - 1], flag->initial, NULL);
@@ -96,6 +98,7 @@ static void add_flag(struct urfave_call *call, size_t index)
     }
 }
 
+/* Sets up a level's parser for `flags`, plus --help, and --version at the program's level. */
 static void call_init(struct urfave_call *call, const struct urfave_flag *flags, size_t count)
 {
     bool is_program = call->parent == NULL;
@@ -111,7 +114,8 @@ static void call_init(struct urfave_call *call, const struct urfave_flag *flags,
     call->flag_count = count;
     call->values = arena_alloc(call->arena, count * sizeof(*call->values));
     call->names = arena_alloc(call->arena, count * NAMES_MAX * sizeof(*call->names));
-    call->owners = arena_alloc(call->arena, count * NAMES_MAX * sizeof(*call->owners));
+    call->flag_index_of =
+        arena_alloc(call->arena, count * NAMES_MAX * sizeof(*call->flag_index_of));
     for (size_t i = 0; i < count; i++) {
         add_flag(call, i);
     }
@@ -119,13 +123,13 @@ static void call_init(struct urfave_call *call, const struct urfave_flag *flags,
 }
 
 /* Rejects a flag that was given under both of its names, even with the same value. */
-static enum err check_names(const struct urfave_call *call, struct errbuf *why)
+static enum err check_one_name_per_flag(const struct urfave_call *call, struct errbuf *why)
 {
     for (size_t i = 1; i < call->name_count; i++) {
         const char *first = call->names[i - 1].name;
         const char *second = call->names[i].name;
-        if (call->owners[i] == call->owners[i - 1] && goflag_given(call->set, first) &&
-            goflag_given(call->set, second)) {
+        if (call->flag_index_of[i] == call->flag_index_of[i - 1] &&
+            goflag_given(call->set, first) && goflag_given(call->set, second)) {
             return errf(why, ERR_INVALID, "Cannot use two forms of the same flag: %s %s", second,
                         first);
         }
@@ -137,10 +141,10 @@ static const struct value *find_value(const struct urfave_call *call, const char
                                       enum urfave_kind kind)
 {
     for (size_t i = 0; i < call->name_count; i++) {
-        size_t owner = call->owners[i];
+        size_t flag_index = call->flag_index_of[i];
         if (strcmp(call->names[i].name, name) == 0) {
-            ASSERT(call->flags[owner].kind == kind);
-            return &call->values[owner];
+            ASSERT(call->flags[flag_index].kind == kind);
+            return &call->values[flag_index];
         }
     }
     UNREACHABLE();
@@ -185,13 +189,14 @@ static void rows_print(struct rows *rows, struct buf *out)
 /* Adds a flag's help row: "--output simple, -o simple", and its description followed by the default. */
 static void flag_row(struct rows *rows, struct arena *arena, const struct urfave_flag *flag)
 {
-    const char *mark = strchr(flag->usage, '`');
-    const char *word = flag->kind == URFAVE_BOOL ? "" : "value";
+    const char *backquote = strchr(flag->usage, '`');
+    const char *placeholder = flag->kind == URFAVE_BOOL ? "" : "value";
     const char *usage = flag->usage;
-    if (mark != NULL) {
-        size_t len = strcspn(mark + 1, "`");
-        word = arena_strndup(arena, mark + 1, len);
-        usage = arena_printf(arena, "%.*s%s%s", (int)(mark - usage), usage, word, mark + len + 2);
+    if (backquote != NULL) {
+        size_t len = strcspn(backquote + 1, "`");
+        placeholder = arena_strndup(arena, backquote + 1, len);
+        usage = arena_printf(arena, "%.*s%s%s", (int)(backquote - usage), usage, placeholder,
+                             backquote + len + 2);
     }
     const char *initial = flag->initial != NULL      ? flag->initial
                           : flag->kind == URFAVE_INT ? "0"
@@ -207,7 +212,8 @@ static void flag_row(struct rows *rows, struct arena *arena, const struct urfave
         names = slice_split(names, ',', &name);
         names = names.len > 0 ? slice_skip(names, 1) : names;
         buf_printf(left, "%s%s%.*s%s%s", left->len > 0 ? ", " : "", name.len == 1 ? "-" : "--",
-                   (int)name.len, (const char *)name.data, word[0] != 0 ? " " : "", word);
+                   (int)name.len, (const char *)name.data, placeholder[0] != 0 ? " " : "",
+                   placeholder);
     }
 }
 
@@ -236,6 +242,7 @@ static void print_commands(const struct urfave_command *commands, size_t count, 
     rows_print(&rows, out);
 }
 
+/* Prints and frees `text`. */
 static void print(const struct urfave_call *call, struct buf *text)
 {
     call->program->print(call->program->ctx, buf_slice(text));
@@ -325,6 +332,7 @@ static const struct urfave_command *find_command(const struct urfave_command *co
     return strcmp(name, "help") == 0 || strcmp(name, "h") == 0 ? &help_command : NULL;
 }
 
+/* Returns true if `arg` names one of the flags of this level. */
 static bool is_flag(const struct urfave_call *call, const char *arg)
 {
     if (arg[0] != '-' || arg[1] == 0 || strcmp(arg, "--") == 0) {
@@ -337,13 +345,13 @@ static bool is_flag(const struct urfave_call *call, const char *arg)
 /* Moves the command's flags and their values before its arguments, where Go's flag package looks for them.
  * urfave/cli treats boolean flags like others here, so the word after one moves with it and ends the flags: in "ls
  * -r dir --sort", --sort is an argument. */
-static const char *const *reorder(const struct urfave_call *call, const char *const *args,
-                                  size_t count, size_t *count_out)
+static const char *const *move_flags_first(const struct urfave_call *call, const char *const *args,
+                                           size_t count, size_t *count_out)
 {
     const char **out = arena_alloc(call->arena, (count + 1) * sizeof(*out));
-    const char **rest = arena_alloc(call->arena, (count + 1) * sizeof(*rest));
+    const char **positional = arena_alloc(call->arena, (count + 1) * sizeof(*positional));
     size_t out_count = 0;
-    size_t rest_count = 0;
+    size_t positional_count = 0;
     bool may_be_value = false;
     size_t i = 0;
     for (; i < count; i++) {
@@ -357,11 +365,11 @@ static const char *const *reorder(const struct urfave_call *call, const char *co
             out[out_count++] = args[i];
             may_be_value = strchr(args[i], '=') == NULL;
         } else {
-            rest[rest_count++] = args[i];
+            positional[positional_count++] = args[i];
         }
     }
-    for (size_t j = 0; j < rest_count; j++) {
-        out[out_count++] = rest[j];
+    for (size_t j = 0; j < positional_count; j++) {
+        out[out_count++] = positional[j];
     }
     for (; i < count; i++) {
         out[out_count++] = args[i];
@@ -371,8 +379,10 @@ static const char *const *reorder(const struct urfave_call *call, const char *co
     return out;
 }
 
+/* Prints help on the topic in call's first argument, or else on the program or `group`. `parent` is the level whose
+ * commands are the topics. `is_help_command`: the user typed "help", rather than no command or an unknown one. */
 static int run_help(const struct urfave_call *parent, const struct urfave_command *group,
-                    const struct urfave_call *call, bool is_command)
+                    const struct urfave_call *call, bool is_help_command)
 {
     const struct urfave_program *program = parent->program;
     if (urfave_narg(call) > 0) {
@@ -385,7 +395,7 @@ static int run_help(const struct urfave_call *parent, const struct urfave_comman
                         arena_printf(parent->arena, "No help topic for '%s'", name));
         }
         show_command_help(parent, topic);
-    } else if (group == NULL || is_command) {
+    } else if (group == NULL || is_help_command) {
         show_program_help(parent, group);
     } else {
         show_group_help(parent, group);
@@ -393,7 +403,8 @@ static int run_help(const struct urfave_call *parent, const struct urfave_comman
     return 0;
 }
 
-static void warn_of_surplus(const struct urfave_call *call, size_t used)
+/* Warns of the arguments after the first `used`, which the command ignores. */
+static void warn_of_extra_args(const struct urfave_call *call, size_t used)
 {
     size_t count = urfave_narg(call);
     if (count > used) {
@@ -413,9 +424,9 @@ static int run_command(const struct urfave_call *parent, const struct urfave_com
     struct errbuf why;
     int code = 0;
     call_init(&call, command->flags, command->flag_count);
-    const char *const *ordered = reorder(&call, args, count, &count);
+    const char *const *ordered = move_flags_first(&call, args, count, &count);
     enum err err = goflag_parse(call.set, (int)count, ordered, &why);
-    err = err == ERR_OK ? check_names(&call, &why) : err;
+    err = err == ERR_OK ? check_one_name_per_flag(&call, &why) : err;
     if (err != ERR_OK) {
         print_message(parent, "Incorrect Usage: ", why.text, "\n\n");
         show_command_help(parent, command);
@@ -426,7 +437,7 @@ static int run_command(const struct urfave_call *parent, const struct urfave_com
         code = run_help(parent, group, &call, true);
     } else {
         if (command->ignores_surplus) {
-            warn_of_surplus(&call, command->args_used);
+            warn_of_extra_args(&call, command->args_used);
         }
         code = command->run(&call);
     }
@@ -457,6 +468,7 @@ static int run_group(const struct urfave_call *parent, const struct urfave_comma
         const struct urfave_command *command =
             narg == 0 ? NULL
                       : find_command(group->children, group->child_count, urfave_arg(&call, 0));
+        /* The last `narg` arguments follow the flags; the first of them is the command's name. */
         code = command == NULL
                    ? run_help(&call, group, &call, false)
                    : run_command(&call, group, command, args + (count - narg) + 1, narg - 1);
@@ -469,12 +481,12 @@ static int run_program(struct urfave_call *call, const char *const *args, size_t
 {
     const struct urfave_program *program = call->program;
     struct errbuf why;
-    struct errbuf twice;
+    struct errbuf duplicate_error;
     enum err err = goflag_parse(call->set, (int)count, args, &why);
-    if (check_names(call, &twice) != ERR_OK) {
-        print_message(call, "", twice.text, "\n");
+    if (check_one_name_per_flag(call, &duplicate_error) != ERR_OK) {
+        print_message(call, "", duplicate_error.text, "\n");
         show_program_help(call, NULL);
-        return fail(call, 1, twice.text);
+        return fail(call, 1, duplicate_error.text);
     }
     if (err != ERR_OK) {
         print_message(call, "Incorrect Usage. ", why.text, "\n\n");
