@@ -3,8 +3,8 @@
  *   survey   requests the status of all members once (programs/survey/survey.h)
  *   probe    the part of a survey that concerns one endpoint, with the responses
  *   Report   etcd.c's extended Status RPC, which adds cumulative usage counters
- *   checkup  a survey plus the members' /metrics and a diagnosis; it replaces the plain survey with `wants_usage`
- *   monitor  owns the connections, and starts checkups (programs/diagnosis/monitor.h) */
+ *   sampling a survey plus the members' /metrics and a diagnosis; it replaces the plain survey with `wants_usage`
+ *   monitor  owns the connections, and starts samplings (programs/diagnosis/monitor.h) */
 #include "programs/common/members.h"
 
 #include "programs/common/output/hints.h"

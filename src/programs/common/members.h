@@ -29,7 +29,7 @@ struct member_row {
     const struct request_latencies *writes;
 };
 
-/* The handle of one survey: `checkup` with `wants_usage`, and otherwise `survey`. Both are NULL if there is none. */
+/* The handle of one survey: `sampling` with `wants_usage`, and otherwise `survey`. Both are NULL if there is none. */
 struct members_query {
     struct survey *survey;
     struct sampling *sampling;

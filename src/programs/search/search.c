@@ -5,7 +5,7 @@
  *
  *     password: aHVudGVyMg==         a plain line, which has no marker
  *     <DECODE_NAME>password          the field's name, which only labels hits
- *     <DECODE_SECRET_DATA>hunter2    a marked line; its marker is DECODE_ORIGINAL unless it is the data of a Secret
+ *     <DECODE_SECRET_DATA>hunter2    a marked line; its marker is DECODE_RAW_TEXT unless it is the data of a Secret
  *
  * A marked line has the line number of the plain line before it. The key name, and the lines of a value that is not
  * decoded, are plain lines. */

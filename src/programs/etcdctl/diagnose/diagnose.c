@@ -1,9 +1,9 @@
 /* diagnose: samples a cluster for a few seconds, and prints the findings of programs/diagnosis.
  *
- * A checkup is one round of requests to all members. It yields a sample (their status and metrics) and a diagnosis,
+ * A sampling is one round of requests to all members. It yields a sample (their status and metrics) and a diagnosis,
  * which the monitor derives from the samples so far. sample_cluster() runs:
  *
- *   1. a few checkups to discover all members;
+ *   1. a few samplings to discover all members;
  *   2. SAMPLE_INTERVALS more, spread over --duration;
  *   3. further ones while the diagnosis is provisional, as during an election.
  *
@@ -75,8 +75,8 @@ static void diagnose_on_sampling(void *ctx, const struct sampling_result *result
     diagnose->is_done = true;
 }
 
-/* Sleeps until `start_time` (0: not at all), runs one checkup, and waits for diagnose->result. */
-static void run_checkup_at(struct diagnose *diagnose, mono_ns start_time)
+/* Sleeps until `start_time` (0: not at all), runs one sampling, and waits for diagnose->result. */
+static void run_sampling_at(struct diagnose *diagnose, mono_ns start_time)
 {
     const struct sampling_options options = {.timeout_ns = diagnose->timeout_ns,
                                              .wants_usage = true,
@@ -93,7 +93,7 @@ static void run_checkup_at(struct diagnose *diagnose, mono_ns start_time)
 }
 
 /* If the member list could not be read from the cluster, takes it from a local data directory and repeats the
- * checkup. The MemberList call needs a login, which needs a quorum. */
+ * sampling. The MemberList call needs a login, which needs a quorum. */
 static void use_local_list(struct diagnose *diagnose)
 {
     const struct sample *sample = diagnose->result->sample;
@@ -110,18 +110,18 @@ static void use_local_list(struct diagnose *diagnose)
     list = list != NULL ? list : local_members_find(diagnose->ctl, sample);
     if (list != NULL) {
         monitor_use_local_list(diagnose->monitor, list);
-        run_checkup_at(diagnose, 0);
+        run_sampling_at(diagnose, 0);
     }
 }
 
 static void sample_cluster(struct diagnose *diagnose)
 {
     struct env *env = diagnose->ctl->env;
-    run_checkup_at(diagnose, 0);
+    run_sampling_at(diagnose, 0);
     use_local_list(diagnose);
     /* Rates count from the first sample that has a member, so all member endpoints are discovered first. */
     for (size_t i = 0; i < DISCOVERY_ROUNDS_MAX && diagnose->result->may_see_more; i++) {
-        run_checkup_at(diagnose, 0);
+        run_sampling_at(diagnose, 0);
     }
     mono_ns began = env_now_mono(env);
     mono_ns end = began + diagnose->duration_ns;
@@ -133,12 +133,12 @@ static void sample_cluster(struct diagnose *diagnose)
     for (uint64_t step = 1; step < SAMPLE_INTERVALS; step++) {
         mono_ns start_time = began + diagnose->duration_ns * step / SAMPLE_INTERVALS;
         if (env_now_mono(env) <= start_time) {
-            run_checkup_at(diagnose, start_time);
+            run_sampling_at(diagnose, start_time);
         }
     }
-    run_checkup_at(diagnose, end);
+    run_sampling_at(diagnose, end);
     while (diagnose->result->diagnosis.is_provisional && env_now_mono(env) < end + EXTENSION_NS) {
-        run_checkup_at(diagnose, env_now_mono(env) + EXTENSION_STEP_NS);
+        run_sampling_at(diagnose, env_now_mono(env) + EXTENSION_STEP_NS);
     }
 }
 

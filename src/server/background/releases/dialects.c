@@ -144,7 +144,7 @@ bool dialects_pause_apply(const struct server *server)
     return !state_file_is_idle(server->tasks->dialect_choice->file);
 }
 
-/* Forces a snapshot, by setting `exempt_index`, if the Raft log still begins at entry 1. A new member then gets that
+/* Forces a snapshot, by setting `no_replay_index`, if the Raft log still begins at entry 1. A new member then gets that
  * snapshot, instead of entries whose dialect it cannot know. */
 static void prevent_replay(struct server *server)
 {
