@@ -1,6 +1,7 @@
 #include "api/v3rpc/rpc_priv.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "net/server/send_reserve.h"
 #include "peer/peers.h"
 
@@ -41,10 +42,15 @@ static void limits_set(struct api *api)
     uint64_t max = api->config->max_request_bytes + CONFIG_GRPC_OVERHEAD;
     api->message_max = max < UINT32_MAX ? (uint32_t)max : UINT32_MAX;
     api->body_max = (size_t)api->message_max * 2;
-    api->body_refusal =
-        mem_printf("{\"code\":%d,\"message\":\"grpc: received message larger than max (over "
-                   "%zu bytes of JSON vs. %u)\"}",
-                   (int)GRPC_RESOURCE_EXHAUSTED, api->body_max, api->message_max);
+    struct buf text = {0};
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_PROTO);
+    json_put_i64(&json, "code", GRPC_RESOURCE_EXHAUSTED);
+    json_put_strf(&json, "message",
+                  "grpc: received message larger than max (over %zu bytes of JSON vs. %u)",
+                  api->body_max, api->message_max);
+    json_end(&json);
+    api->body_refusal = mem_strdup(buf_cstr(&text));
+    buf_fini(&text);
 }
 
 static void reply(void *ctx, struct http_request *request, unsigned status,

@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "logging/logging.h"
 
 #include <stdio.h>
@@ -29,10 +30,10 @@ struct audit {
     struct job job;
     struct timer timer;
     struct logging *file;
-    struct buf head; /* the part of a line from "ts" to "msg", cached for the time `head_at` */
+    struct buf head; /* the fields `ts` and `caller`, cached for the time `head_at` */
     mono_ns head_at;
     struct buf scratch;
-    char cluster[40]; /* the JSON member that accompanies each revision */
+    uint64_t cluster_id;
     struct lines filling;
     struct lines writing;  /* owned by the job while is_writing */
     uint64_t dropped;      /* dropped events that no line has reported yet */
@@ -121,7 +122,7 @@ static void on_written(struct job *job)
 /* The `caller` field, so that audit lines have the same form as those of the server log. */
 #define TEXT_OF(x) #x
 #define LINE_TEXT(line) TEXT_OF(line)
-#define CALLER "\",\"caller\":\"api/audit.c:" LINE_TEXT(__LINE__) "\",\"msg\":"
+#define CALLER "api/audit.c:" LINE_TEXT(__LINE__)
 
 /* Returns the timestamp and caller fields. All lines of one event-loop iteration share them, so the clock is read
  * once. */
@@ -132,32 +133,12 @@ static struct slice cached_head(struct audit *audit)
     if (head->len == 0 || audit->head_at != now) {
         audit->head_at = now;
         buf_reset(head);
-        buf_append_slice(head, SLICE("\",\"ts\":\""));
-        log_stamp(env_now_wall(audit->env), audit->is_local_time, head);
-        buf_append_slice(head, SLICE(CALLER));
+        struct json_writer json = json_continue_object(head, JSON_ESCAPE_ZAP, false);
+        log_stamp(env_now_wall(audit->env), audit->is_local_time, json_open_string(&json, "ts"));
+        json_close_string(&json);
+        json_put_str(&json, "caller", CALLER);
     }
     return buf_slice(head);
-}
-
-static inline uint8_t *put(uint8_t *pos, struct slice text)
-{
-    memcpy(pos, text.data, text.len);
-    return pos + text.len;
-}
-
-/* Appends a JSON member, unless its value is empty. `name` includes the comma and the colon. */
-static inline uint8_t *put_text(uint8_t *pos, struct slice name, struct slice text)
-{
-    return text.len == 0 ? pos : log_json_put(put(pos, name), text);
-}
-
-static inline uint8_t *put_number(uint8_t *pos, struct slice name, uint64_t number)
-{
-    if (number != 0) {
-        pos = put(pos, name);
-        pos += u64_text(number, (char *)pos);
-    }
-    return pos;
 }
 
 static void warn_dropped(const struct audit *audit)
@@ -173,10 +154,12 @@ static void report_dropped(struct audit *audit)
     if (audit->dropped == 0 || lines->text.len > PENDING_MAX / 2) {
         return;
     }
-    buf_append_slice(&lines->text, SLICE("{\"level\":\"warn"));
-    buf_append_slice(&lines->text, cached_head(audit));
-    buf_printf(&lines->text, "\"lines are missing here\",\"lines\":%llu}\n",
-               (unsigned long long)audit->dropped);
+    struct json_writer json = json_begin_object(&lines->text, JSON_ESCAPE_ZAP);
+    json_put_str(&json, "level", "warn");
+    json_put_items(&json, cached_head(audit));
+    json_put_str(&json, "msg", "lines are missing here");
+    json_put_u64(&json, "lines", audit->dropped);
+    json_end_line(&json);
     lines->events += audit->dropped;
     warn_dropped(audit);
     audit->dropped = 0;
@@ -184,31 +167,26 @@ static void report_dropped(struct audit *audit)
 
 void audit_write(struct audit *audit, const struct audit_event *event)
 {
-    enum { NAMES_LEN = 256 }; /* bounds field names, punctuation and numbers */
     struct buf *out = &audit->filling.text;
-    struct slice head = cached_head(audit);
-    struct slice method = slice_str(event->method);
-    struct slice client = slice_str(event->client);
-    struct slice error = slice_str(event->error == NULL ? "" : event->error);
-    size_t text_len = method.len + event->user.len + client.len + event->request.len + error.len;
     report_dropped(audit);
     if (out->len >= PENDING_MAX) {
         audit->dropped++;
         return;
     }
-    uint8_t *pos =
-        buf_reserve(out, head.len + NAMES_LEN + event->fields.len + LOG_JSON_LEN_MAX(text_len));
-    pos = put(pos, SLICE("{\"level\":\"info"));
-    pos = log_json_put(put(pos, head), method);
-    pos = put_text(pos, SLICE(",\"user\":"), event->user);
-    pos = put_text(pos, SLICE(",\"client\":"), client);
-    pos = put_text(pos, SLICE(",\"request\":"), event->request);
-    pos = put_number(pos, SLICE(",\"revision\":"), (uint64_t)event->revision);
-    pos = event->revision == 0 ? pos : put(pos, slice_str(audit->cluster));
-    pos = put_text(pos, SLICE(",\"error\":"), error);
-    pos = event->fields.len == 0 ? pos : put(pos, event->fields);
-    pos = put(pos, SLICE("}\n"));
-    out->len = (size_t)(pos - out->data);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_ZAP);
+    json_put_text(&json, "level", SLICE("info"));
+    json_put_items(&json, cached_head(audit));
+    json_put_str(&json, "msg", event->method);
+    json_opt_text(&json, "user", event->user);
+    json_opt_text(&json, "client", slice_str(event->client));
+    json_opt_text(&json, "request", event->request);
+    if (event->revision != 0) {
+        json_put_u64(&json, "revision", (uint64_t)event->revision);
+        json_put_id(&json, "cluster_id", audit->cluster_id);
+    }
+    json_opt_text(&json, "error", slice_str(event->error == NULL ? "" : event->error));
+    json_put_items(&json, event->fields);
+    json_end_line(&json);
     audit->filling.events++;
     write_when_due(audit);
 }
@@ -253,8 +231,7 @@ FALLIBLE audit_open(struct env *env, struct loop *loop, const struct config *con
         return ERR_OK;
     }
     struct audit *audit = NEW(struct audit);
-    snprintf(audit->cluster, sizeof(audit->cluster), ",\"cluster_id\":\"%llx\"",
-             (unsigned long long)cluster_id);
+    audit->cluster_id = cluster_id;
     bool is_stdout = strcmp(config->audit_log, "-") == 0;
     const char *path = is_stdout ? "stdout" : config->audit_log;
     struct logging_options options = *config_logging_options(config);

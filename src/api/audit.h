@@ -9,6 +9,7 @@
 #ifndef API_AUDIT_H
 #define API_AUDIT_H
 
+#include "base/text/json_writer.h"
 #include "config/config.h"
 #include "env/loop.h"
 
@@ -30,8 +31,13 @@ struct audit_event {
     struct slice request; /* the request as text; may be empty */
     int64_t revision;     /* the revision that it created; 0: no key has changed */
     const char *error;    /* NULL on success */
-    struct slice fields;  /* further JSON members, each with a leading comma */
+    struct slice fields;  /* further JSON fields, from audit_fields() */
 };
+/* Returns a writer that adds to the `fields` of an event. */
+static inline struct json_writer audit_fields(struct buf *fields)
+{
+    return json_continue_object(fields, JSON_ESCAPE_ZAP, fields->len > 0);
+}
 void audit_write(struct audit *audit, const struct audit_event *event);
 /* Returns an empty, reused buffer in which to build the `request` or `fields` of the next event. */
 struct buf *audit_scratch(struct audit *audit);

@@ -6,6 +6,7 @@
 #include "api/audit_changes.h"
 
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 #include "base/text/utf8.h"
 #include "machine/apply_v2.h"
 #include "server/server.h"
@@ -64,23 +65,15 @@ struct key_scan {
     bool is_full;          /* The scan stopped at the line's limit of bytes or rows. */
 };
 
-static void put_base64(struct slice bytes, struct buf *out)
-{
-    buf_append_byte(out, '"');
-    base64_encode(bytes, out);
-    buf_append_byte(out, '"');
-}
-
-/* Adds a key to the items of "deleted_keys", or of "deleted_keys_base64" if it is not UTF-8. */
 static void add_key(struct audit_changes *changes, struct slice key)
 {
     bool is_text = utf8_valid(key);
     struct buf *out = is_text ? &changes->text_keys : &changes->binary_keys;
-    buf_append_str(out, out->len == 0 ? "" : ",");
+    struct json_writer json = json_continue_array(out, JSON_ESCAPE_ZAP, out->len > 0);
     if (is_text) {
-        log_json_quote(key, out);
+        json_put_text(&json, nullptr, key);
     } else {
-        put_base64(key, out);
+        json_put_base64(&json, nullptr, key);
     }
 }
 
@@ -116,16 +109,18 @@ static bool scan_row(void *ctx, struct revision rev, bool is_delete, struct slic
 static void put_array(const char *name, const struct buf *items, struct buf *out)
 {
     if (items->len > 0) {
-        buf_printf(out, ",\"%s\":[", name);
-        buf_append_slice(out, buf_slice(items));
-        buf_append_byte(out, ']');
+        struct json_writer json = audit_fields(out);
+        json_open_array(&json, name);
+        json_put_items(&json, buf_slice(items));
+        json_close(&json);
     }
 }
 
 /* Logs only the number of the remaining keys, and marks the cursor as finished. */
 static void count_as_unlisted(struct audit_changes *changes, struct key_cursor *cursor)
 {
-    buf_printf(&changes->fields, ",\"unlisted\":%" PRIu64, cursor->keys_left);
+    struct json_writer json = audit_fields(&changes->fields);
+    json_put_u64(&json, "unlisted", cursor->keys_left);
     LOG_WARN(server_log(changes->server),
              "the audit record of a delete request is incomplete: some deleted keys are counted "
              "but not named",
@@ -160,7 +155,8 @@ static void write_continuation_line(struct audit_changes *changes)
 {
     struct pending_keys *pending = CONTAINER_OF(changes->backlog.next, struct pending_keys, link);
     buf_reset(&changes->fields);
-    buf_printf(&changes->fields, ",\"cause\":\"%s\"", pending->cause);
+    struct json_writer json = audit_fields(&changes->fields);
+    json_put_str(&json, "cause", pending->cause);
     size_t len_without_keys = changes->fields.len;
     put_keys(changes, &pending->cursor, false);
     const struct audit_event event = {
@@ -212,13 +208,15 @@ static void backlog_add(struct audit_changes *changes, const struct audit_event 
 
 /* Appends the "leases" array. IDs are hexadecimal, as etcdctl prints them; many JSON tools would round a 64-bit
  * number. */
-static void put_leases(const lease_id *leases, size_t count, struct buf *out)
+static void put_leases(const lease_id *leases, size_t count, struct json_writer *json)
 {
-    for (size_t i = 0; i < count; i++) {
-        buf_printf(out, "%s\"%016" PRIx64 "\"", i == 0 ? ",\"leases\":[" : ",",
-                   (uint64_t)leases[i]);
+    if (count > 0) {
+        json_open_array(json, "leases");
+        for (size_t i = 0; i < count; i++) {
+            json_put_strf(json, nullptr, "%016" PRIx64, (uint64_t)leases[i]);
+        }
+        json_close(json);
     }
-    buf_append_str(out, count > 0 ? "]" : "");
 }
 
 static lease_id lease_named_by(enum request_kind kind, const void *message)
@@ -234,14 +232,16 @@ static lease_id lease_named_by(enum request_kind kind, const void *message)
 }
 
 /* Appends which branch ran in the Txn and in each nested Txn. */
-static void put_branches(const struct txn_summary *summary, struct buf *out)
+static void put_branches(const struct txn_summary *summary, struct json_writer *json)
 {
-    buf_append_str(out, summary->succeeded[0] ? ",\"succeeded\":true" : ",\"succeeded\":false");
-    for (size_t i = 1; i < summary->txn_count; i++) {
-        buf_append_str(out, i == 1 ? ",\"nested_succeeded\":[" : ",");
-        buf_append_str(out, summary->succeeded[i] ? "true" : "false");
+    json_put_bool(json, "succeeded", summary->succeeded[0]);
+    if (summary->txn_count > 1) {
+        json_open_array(json, "nested_succeeded");
+        for (size_t i = 1; i < summary->txn_count; i++) {
+            json_put_bool(json, nullptr, summary->succeeded[i]);
+        }
+        json_close(json);
     }
-    buf_append_str(out, summary->txn_count > 1 ? "]" : "");
 }
 
 /* Writes the event with its leases, branches and first deleted keys, and queues the remaining keys. Fields that are
@@ -249,16 +249,16 @@ static void put_branches(const struct txn_summary *summary, struct buf *out)
 static void write_first_line(struct audit_changes *changes, struct audit_event event,
                              const char *cause, lease_id lease, const struct txn_summary *summary)
 {
-    struct buf *fields = &changes->fields;
+    struct json_writer json = audit_fields(&changes->fields);
     struct key_cursor cursor = {.next = {.main = event.revision},
                                 .keys_left = summary == NULL ? 0 : summary->deleted};
-    put_leases(&lease, lease != 0, fields);
+    put_leases(&lease, lease != 0, &json);
     if (summary != NULL && summary->txn_count > 0) {
-        put_branches(summary, fields);
-        put_leases(summary->leases, summary->lease_count, fields);
+        put_branches(summary, &json);
+        put_leases(summary->leases, summary->lease_count, &json);
     }
     if (cursor.keys_left > 0) {
-        buf_printf(fields, ",\"deleted\":%" PRIu64, cursor.keys_left);
+        json_put_u64(&json, "deleted", cursor.keys_left);
         put_keys(changes, &cursor, true);
     }
     if (cursor.keys_left > 0 && changes->backlog_count == BACKLOG_MAX) {
@@ -267,7 +267,7 @@ static void write_first_line(struct audit_changes *changes, struct audit_event e
     if (cursor.keys_left > 0) {
         backlog_add(changes, &event, cause, cursor);
     }
-    event.fields = buf_slice(fields);
+    event.fields = buf_slice(&changes->fields);
     audit_write(changes->audit, &event);
 }
 
@@ -280,14 +280,12 @@ void audit_changes_write(struct audit_changes *changes, const struct audit_event
                      summary);
 }
 
-void audit_changes_put_v2_key(struct slice key, struct buf *out)
+void audit_changes_put_v2_key(struct slice key, struct json_writer *json)
 {
     if (utf8_valid(key)) {
-        buf_append_str(out, ",\"key\":");
-        log_json_quote(key, out);
+        json_put_text(json, "key", key);
     } else {
-        buf_append_str(out, ",\"key_base64\":");
-        put_base64(key, out);
+        json_put_base64(json, "key_base64", key);
     }
 }
 
@@ -307,7 +305,8 @@ static void log_deletion(void *ctx, const struct server_deletion *deletion)
     };
     buf_reset(&changes->fields);
     if (!is_expiry) {
-        buf_printf(&changes->fields, ",\"cause\":\"%s\"", cause);
+        struct json_writer json = audit_fields(&changes->fields);
+        json_put_str(&json, "cause", cause);
     }
     write_first_line(changes, event, cause, lease_named_by(deletion->kind, deletion->message),
                      deletion->summary);
@@ -325,7 +324,8 @@ static void log_v2_expiry(void *ctx, struct slice path)
     struct audit_changes *changes = ctx;
     if (slice_starts(path, SLICE(V2_KEYS "/"))) {
         buf_reset(&changes->fields);
-        audit_changes_put_v2_key(slice_skip(path, strlen(V2_KEYS)), &changes->fields);
+        struct json_writer json = audit_fields(&changes->fields);
+        audit_changes_put_v2_key(slice_skip(path, strlen(V2_KEYS)), &json);
         write_fields_as(changes, "V2Expired");
     }
 }
@@ -334,7 +334,9 @@ static void log_peer_snapshot(void *ctx, uint64_t member, uint64_t size)
 {
     struct audit_changes *changes = ctx;
     buf_reset(&changes->fields);
-    buf_printf(&changes->fields, ",\"member\":\"%" PRIx64 "\",\"size\":%" PRIu64, member, size);
+    struct json_writer json = audit_fields(&changes->fields);
+    json_put_id(&json, "member", member);
+    json_put_u64(&json, "size", size);
     write_fields_as(changes, "SnapshotToMember");
 }
 

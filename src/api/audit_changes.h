@@ -12,6 +12,7 @@
 #define API_AUDIT_CHANGES_H
 
 #include "api/audit.h"
+#include "base/text/json_writer.h"
 #include "server/observer.h"
 
 struct audit_changes;
@@ -28,7 +29,7 @@ void audit_changes_write(struct audit_changes *changes, const struct audit_event
                          enum request_kind kind, const void *message,
                          const struct txn_summary *summary);
 
-/* Appends `,"key":"/a"` for a key of the v2 API; `key_base64` if it is not UTF-8. */
-void audit_changes_put_v2_key(struct slice key, struct buf *out);
+/* Adds the field `key` for a key of the v2 API; `key_base64` if it is not UTF-8. */
+void audit_changes_put_v2_key(struct slice key, struct json_writer *json);
 
 #endif

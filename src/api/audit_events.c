@@ -2,13 +2,13 @@
 #include "api/audit_changes.h"
 #include "api/v2http/v2_priv.h"
 #include "api/v3rpc/rpc_priv.h"
+#include "base/text/json_writer.h"
 
 #include "base/digest.h"
 #include "base/text/gotext.h"
 #include "base/text/redact.h"
 #include "machine/request_text.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 /* Returns true for lock and election methods. Each of their changes is logged when it is made, so the call itself is
@@ -160,7 +160,8 @@ void rpc__audit_snapshot_start(struct grpc_call *call)
     const struct rpc_download *download = rpc__snapshot_download(call);
     struct audit_event event = event_of(call, download->user, NULL);
     struct buf *fields = audit_scratch(audit);
-    buf_printf(fields, ",\"size\":%" PRIu64, download->size);
+    struct json_writer json = audit_fields(fields);
+    json_put_u64(&json, "size", download->size);
     event.method = "SnapshotStarted";
     event.fields = buf_slice(fields);
     audit_write(audit, &event);
@@ -173,8 +174,9 @@ static void write_snapshot_end(struct audit *audit, struct grpc_call *call, cons
         event_of(call, download != NULL ? download->user : user_of(call), error);
     if (download != NULL) {
         struct buf *fields = audit_scratch(audit);
-        buf_printf(fields, ",\"size\":%" PRIu64 ",\"sent\":%" PRIu64, download->size,
-                   download->sent);
+        struct json_writer json = audit_fields(fields);
+        json_put_u64(&json, "size", download->size);
+        json_put_u64(&json, "sent", download->sent);
         event.fields = buf_slice(fields);
     }
     audit_write(audit, &event);
@@ -258,10 +260,11 @@ static void write_v2_fields(struct http_request *request, struct slice path, str
     while (key.len > 0 && key.data[key.len - 1] == '/') {
         key.len--;
     }
-    audit_changes_put_v2_key(key.len == 0 ? SLICE("/") : key, out);
+    struct json_writer json = audit_fields(out);
+    audit_changes_put_v2_key(key.len == 0 ? SLICE("/") : key, &json);
     if (http_query_get(http_query(request), "recursive", 0, http_arena(request), &text) &&
         go_parse_bool(text, &is_recursive, NULL) == ERR_OK && is_recursive) {
-        buf_append_str(out, ",\"recursive\":true");
+        json_put_bool(&json, "recursive", true);
     }
 }
 

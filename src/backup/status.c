@@ -3,6 +3,7 @@
 #include "backup/gzip/compressed.h"
 #include "backup/snapshot.h"
 #include "base/text/gotime.h"
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 
 #include <inttypes.h>
@@ -11,11 +12,12 @@
 #define STATUS_LEN_MAX ((size_t)16 << 20)
 #define HEX_DIGITS 16
 
-static void write_point(const char *name, struct changefile_point point, struct buf *out)
+static void write_point(const char *name, struct changefile_point point, struct json_writer *json)
 {
-    buf_printf(out, ",\"%s\":{\"revision\":%" PRId64 ",\"time\":\"", name, point.revision);
-    go_format_time(point.ms * NS_PER_MS_I, out);
-    buf_append_str(out, "\"}");
+    json_open_object(json, name);
+    json_put_i64(json, "revision", point.revision);
+    json_put_formatted(json, "time", go_format_time, point.ms * NS_PER_MS_I);
+    json_close(json);
 }
 
 void backup_status_fini(struct backup_status *status)
@@ -24,59 +26,60 @@ void backup_status_fini(struct backup_status *status)
 }
 
 /* Writes each uploaded snapshot or revision range as the name that such a file would have. */
-static void write_uploads(const struct backup_status *status, struct buf *out)
+static void write_uploads(const struct backup_status *status, struct json_writer *json)
 {
-    buf_printf(out, ",\"uploads\":{\"command_checksum\":%" PRIu64 ",\"deleted\":%s,\"files\":[",
-               status->hook_checksum, status->deletes_sent ? "true" : "false");
+    json_open_object(json, "uploads");
+    json_put_u64(json, "command_checksum", status->hook_checksum);
+    json_put_bool(json, "deleted", status->deletes_sent);
+    json_open_array(json, "files");
     for (size_t i = 0; i < status->uploads.count; i++) {
-        buf_append_str(out, i == 0 ? "\"" : ",\"");
-        backup_file_name(&status->uploads.items[i], out);
-        buf_append_byte(out, '"');
+        backup_file_name(&status->uploads.items[i], json_open_string(json, nullptr));
+        json_close_string(json);
     }
-    buf_append_str(out, "]}");
+    json_close(json);
+    json_close(json);
 }
 
-void backup_space_write(const struct backup_space *space, struct buf *out)
+void backup_space_write(const struct backup_space *space, struct json_writer *json)
 {
     if (space->size == 0 && space->max_size == 0) {
         return;
     }
-    buf_printf(out,
-               ",\"space\":{\"max_size\":%" PRIu64 ",\"size\":%" PRIu64 ",\"capacity\":%" PRIu64,
-               space->max_size, space->size, space->capacity);
+    json_open_object(json, "space");
+    json_put_u64(json, "max_size", space->max_size);
+    json_put_u64(json, "size", space->size);
+    json_put_u64(json, "capacity", space->capacity);
     if (space->size != 0 && space->needed != UINT64_MAX) {
-        buf_printf(out, ",\"needed\":%" PRIu64, space->needed);
+        json_put_u64(json, "needed", space->needed);
     }
     if (space->size != 0 && space->full_in_ms != INT64_MAX) {
-        buf_printf(out, ",\"full_in_seconds\":%" PRId64, space->full_in_ms / 1000);
+        json_put_i64(json, "full_in_seconds", space->full_in_ms / 1000);
     }
-    buf_append_byte(out, '}');
+    json_close(json);
 }
 
 void backup_status_write(const struct backup_status *status, struct buf *out)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
-    buf_printf(out, "{\"cluster_id\":\"%" PRIx64 "\",\"timeline\":\"%s\"", status->cluster_id,
-               backup_timeline_text(status->timeline, id));
-    buf_printf(out, ",\"inode\":%" PRIu64 ",\"compact_revision\":%" PRId64, status->inode,
-               status->covered.compact_revision);
-    write_point("covered", status->covered, out);
-    write_point("snapshot", status->snapshot, out);
-    write_point("sent", status->sent, out);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_id(&json, "cluster_id", status->cluster_id);
+    json_put_str(&json, "timeline", backup_timeline_text(status->timeline, id));
+    json_put_u64(&json, "inode", status->inode);
+    json_put_i64(&json, "compact_revision", status->covered.compact_revision);
+    write_point("covered", status->covered, &json);
+    write_point("snapshot", status->snapshot, &json);
+    write_point("sent", status->sent, &json);
     if (status->has_hook) {
-        write_point("uploaded", status->uploaded, out);
+        write_point("uploaded", status->uploaded, &json);
     }
     if (status->hook_checksum != 0) {
-        write_uploads(status, out);
+        write_uploads(status, &json);
     }
-    backup_space_write(&status->space, out);
-    buf_append_str(out, status->has_v2_keys ? ",\"has_v2_keys\":true" : "");
-    buf_printf(out, ",\"unsent\":%" PRIu64 ",\"troubles\":[", status->unsent);
-    for (size_t i = 0; i < status->trouble_count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_append_string(out, slice_str(status->troubles[i]));
-    }
-    buf_append_str(out, "]}\n");
+    backup_space_write(&status->space, &json);
+    json_opt_bool(&json, "has_v2_keys", status->has_v2_keys);
+    json_put_u64(&json, "unsent", status->unsent);
+    json_put_strs(&json, "troubles", status->troubles, status->trouble_count);
+    json_end_line(&json);
 }
 
 static bool read_point(const struct json *json, const char *name, struct changefile_point *out)

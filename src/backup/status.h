@@ -5,6 +5,7 @@
 #define BACKUP_STATUS_H
 
 #include "backup/uploads.h"
+#include "base/text/json_writer.h"
 
 #define BACKUP_STATUS_NAME "status.json"
 #define BACKUP_TROUBLES_MAX 12
@@ -21,8 +22,8 @@ struct backup_space {
     int64_t full_in_ms; /* until the next snapshot has no room; INT64_MAX: not expected */
 };
 
-/* Appends a comma and the JSON field `space`, unless there is nothing to report. */
-void backup_space_write(const struct backup_space *space, struct buf *out);
+/* Adds the field `space`, unless there is nothing to report. */
+void backup_space_write(const struct backup_space *space, struct json_writer *json);
 
 struct backup_status {
     uint64_t cluster_id;              /* 0: not known yet */

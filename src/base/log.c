@@ -10,6 +10,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 #include "base/text/log_recent.h"
 #include "base/text/redact.h"
 #include "base/text/utf8.h"
@@ -114,135 +115,58 @@ static bool sample(struct log_core *core, enum log_level level, const char *mess
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-/* `\n`, `\u001b` */
-static uint8_t *put_control(uint8_t *at, uint8_t c)
-{
-    *at++ = '\\';
-    if (c == '\n' || c == '\r' || c == '\t') {
-        *at++ = (uint8_t)(c == '\n' ? 'n' : c == '\r' ? 'r' : 't');
-        return at;
-    }
-    memcpy(at, "u00", 3);
-    at[3] = (uint8_t)"0123456789abcdef"[c >> 4];
-    at[4] = (uint8_t)"0123456789abcdef"[c & 15];
-    return at + 5;
-}
-
-uint8_t *log_json_put(uint8_t *at, struct slice text)
-{
-    const uint8_t *from = text.data;
-    const uint8_t *end = text.len == 0 ? from : from + text.len; /* `from` may be NULL */
-    *at++ = '"';
-    while (from < end) {
-        uint8_t c = *from;
-        if (byte_is_unescaped[c] || c == 0x7f) {
-            *at++ = c;
-            from++;
-            continue;
-        }
-        if (c == '"' || c == '\\') {
-            *at++ = '\\';
-            *at++ = c;
-            from++;
-            continue;
-        }
-        if (c < 0x80) {
-            at = put_control(at, c);
-            from++;
-            continue;
-        }
-        size_t len = utf8_len(slice_of(from, (size_t)(end - from)));
-        memcpy(at, len == 0 ? (const void *)"\\ufffd" : from, len == 0 ? 6 : len);
-        at += len == 0 ? 6 : len;
-        from += len == 0 ? 1 : len;
-    }
-    *at++ = '"';
-    return at;
-}
-
-void log_json_quote(struct slice text, struct buf *out)
-{
-    uint8_t *at = buf_reserve(out, LOG_JSON_LEN_MAX(text.len));
-    out->len += (size_t)(log_json_put(at, text) - at);
-}
-
 /* URLs reach the log from many places, also inside of error messages, so their credentials are removed here. */
-static void append_text(struct buf *out, struct slice text)
+static void put_redacted(struct json_writer *json, const char *name, struct slice text)
 {
     struct buf redacted = {0};
     if (redact_find_userinfo(text).len > 0) {
         redact_urls(text, &redacted);
         text = buf_slice(&redacted);
     }
-    log_json_quote(text, out);
+    json_put_text(json, name, text);
     buf_fini(&redacted);
 }
 
-static void append_hex(struct buf *out, uint64_t id)
-{
-    static const char digits[] = "0123456789abcdef";
-    char text[16];
-    size_t at = sizeof(text);
-    do {
-        text[--at] = digits[id & 15];
-        id >>= 4;
-    } while (id > 0);
-    buf_append_byte(out, '"');
-    buf_append(out, text + at, sizeof(text) - at);
-    buf_append_byte(out, '"');
-}
-
-static void append_value(struct buf *out, const struct log_field *field, const char *comma)
+static void put_value(struct json_writer *json, const struct log_field *field)
 {
     switch (field->kind) {
     case LOG_KIND_SKIP:
         UNREACHABLE();
     case LOG_KIND_STR:
-        append_text(out, field->value.text);
+        put_redacted(json, nullptr, field->value.text);
         break;
     case LOG_KIND_STRS:
-        buf_append_byte(out, '[');
+        json_open_array(json, nullptr);
         for (size_t i = 0; i < field->count; i++) {
-            buf_append_str(out, i == 0 ? "" : comma);
-            append_text(out, slice_str(field->value.texts[i]));
+            put_redacted(json, nullptr, slice_str(field->value.texts[i]));
         }
-        buf_append_byte(out, ']');
+        json_close(json);
         break;
     case LOG_KIND_INT:
-        buf_append_i64(out, field->value.i64);
+        json_put_i64(json, nullptr, field->value.i64);
         break;
     case LOG_KIND_UINT:
-        buf_append_u64(out, field->value.u64);
+        json_put_u64(json, nullptr, field->value.u64);
         break;
     case LOG_KIND_BOOL:
-        buf_append_str(out, field->value.boolean ? "true" : "false");
+        json_put_bool(json, nullptr, field->value.boolean);
         break;
     case LOG_KIND_DURATION:
-        buf_append_byte(out, '"');
-        go_format_duration(field->value.i64, out);
-        buf_append_byte(out, '"');
+        json_put_formatted(json, nullptr, go_format_duration, field->value.i64);
         break;
     case LOG_KIND_HEX:
-        append_hex(out, field->value.u64);
+        json_put_id(json, nullptr, field->value.u64);
         break;
     }
 }
 
-/* `"k":v` for each field that says something; `first` is the separator before the first. */
-static void append_fields(struct buf *out, const struct log_field *fields, size_t count,
-                          const char *first, bool is_spaced)
+static void put_fields(struct json_writer *json, const struct log_field *fields, size_t count)
 {
-    const char *comma = is_spaced ? ", " : ",";
-    const char *separator = first;
     for (size_t i = 0; i < count; i++) {
-        if (fields[i].kind == LOG_KIND_SKIP) {
-            continue;
+        if (fields[i].kind != LOG_KIND_SKIP) {
+            json_put_name(json, slice_str(fields[i].key));
+            put_value(json, &fields[i]);
         }
-        buf_append_str(out, separator);
-        separator = comma;
-        log_json_quote(slice_str(fields[i].key), out);
-        buf_append_str(out, is_spaced ? ": " : ":");
-        append_value(out, &fields[i], comma);
     }
 }
 
@@ -338,21 +262,20 @@ struct line {
 
 static void append_json(struct buf *out, const struct line *line, const struct log_options *options)
 {
-    buf_append_str(out, "{\"level\":\"");
-    buf_append_str(out, level_names[line->level]);
-    buf_append_str(out, "\",\"ts\":\"");
-    append_stamp(out, line->now_ns, options->local_time, options->whole_seconds);
-    buf_append_byte(out, '"');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_ZAP);
+    buf_append_str(json_open_string(&json, "level"), level_names[line->level]);
+    json_close_string(&json);
+    append_stamp(json_open_string(&json, "ts"), line->now_ns, options->local_time,
+                 options->whole_seconds);
+    json_close_string(&json);
     if (line->name != NULL) {
-        buf_append_str(out, ",\"logger\":");
-        log_json_quote(slice_str(line->name), out);
+        json_put_str(&json, "logger", line->name);
     }
-    buf_append_str(out, ",\"caller\":\"");
-    append_caller(out, line->file, line->number);
-    buf_append_str(out, "\",\"msg\":");
-    append_text(out, slice_str(line->message));
-    append_fields(out, line->fields, line->field_count, ",", false);
-    buf_append_str(out, "}\n");
+    append_caller(json_open_string(&json, "caller"), line->file, line->number);
+    json_close_string(&json);
+    put_redacted(&json, "msg", slice_str(line->message));
+    put_fields(&json, line->fields, line->field_count);
+    json_end_line(&json);
 }
 
 static void append_console(struct buf *out, const struct line *line,
@@ -370,8 +293,16 @@ static void append_console(struct buf *out, const struct line *line,
     buf_append_byte(out, '\t');
     redact_urls(slice_str(line->message), out);
     size_t before = out->len;
-    append_fields(out, line->fields, line->field_count, "\t{", true);
-    buf_append_str(out, out->len > before ? "}\n" : "\n");
+    buf_append_byte(out, '\t');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_ZAP);
+    json.layout = JSON_SPACED;
+    put_fields(&json, line->fields, line->field_count);
+    if (json.has_items) {
+        json_end(&json);
+    } else {
+        out->len = before;
+    }
+    buf_append_byte(out, '\n');
 }
 
 void log_write(const struct log *log, enum log_level level, const char *file, int number,

@@ -1,6 +1,7 @@
 #include "base/log.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "unit.h"
 
 #include <math.h>
@@ -148,7 +149,7 @@ TEST(log, escapes_are_zaps_and_not_gos_html_ones)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf out = {0};
-        log_json_quote(slice_str(cases[i].text), &out);
+        json_quote(&out, slice_str(cases[i].text), JSON_ESCAPE_ZAP);
         assert_string_equal(buf_cstr(&out), cases[i].quoted);
         buf_fini(&out);
     }

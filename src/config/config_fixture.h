@@ -2,6 +2,7 @@
 #ifndef CONFIG_CONFIG_FIXTURE_H
 #define CONFIG_CONFIG_FIXTURE_H
 
+#include "base/text/json_writer.h"
 #include "config/config_priv.h"
 
 #include "env/posix/posix.h"
@@ -110,7 +111,7 @@ static inline void expect_refusal(struct run *run, const char *sentence)
 {
     struct buf wanted = {0};
     buf_append_str(&wanted, "\"msg\":\"failed to verify flags\",\"error\":");
-    log_json_quote(slice_str(sentence), &wanted);
+    json_quote(&wanted, slice_str(sentence), JSON_ESCAPE_ZAP);
     buf_append_str(&wanted, "}\n");
     assert_int_equal(run->verdict, CONFIG_EXIT);
     assert_int_equal(run->status, 1);

@@ -2,6 +2,7 @@
  * (docs/internals/formats/db.md). They are chosen in server/background/releases/versions.c. */
 #include "machine/machine_priv.h"
 
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 
 #include <stdio.h>
@@ -71,7 +72,7 @@ enum status machine__apply_downgrade_set(struct machine *machine, const void *me
 {
     const Membershippb__DowngradeInfoSetRequest *set = message;
     char text[VERSION_TEXT] = "";
-    char row[96];
+    struct buf row = {0};
     machine->downgrade = (struct version){0};
     if (set->enabled) {
         if (version_read(slice_str(set->ver), &machine->downgrade) != ERR_OK) {
@@ -80,9 +81,12 @@ enum status machine__apply_downgrade_set(struct machine *machine, const void *me
         }
         version_write(machine->downgrade, text);
     }
-    snprintf(row, sizeof(row), "{\"" TARGET_FIELD "\":\"%s\",\"enabled\":%s}", text,
-             set->enabled ? "true" : "false");
-    backend_put(machine->backend, BUCKET_CLUSTER, SLICE("downgrade"), slice_str(row));
+    struct json_writer json = json_begin_object(&row, JSON_ESCAPE_GO);
+    json_put_str(&json, TARGET_FIELD, text);
+    json_put_bool(&json, "enabled", set->enabled);
+    json_end(&json);
+    backend_put(machine->backend, BUCKET_CLUSTER, SLICE("downgrade"), buf_slice(&row));
+    buf_fini(&row);
     machine->options.hooks.versions(machine->options.hooks.ctx, true);
     return STATUS_OK;
 }

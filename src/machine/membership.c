@@ -20,6 +20,7 @@
 
 #include "base/failpoint.h"
 #include "base/planted.h"
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 
 #include <inttypes.h>
@@ -40,18 +41,19 @@ void conf_state_json(const struct raft_conf_state *state, struct buf *out)
         {"voters_outgoing", &state->voters_outgoing},
         {"learners_next", &state->learners_next},
     };
-    buf_append_byte(out, '{');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
     for (size_t i = 0; i < ARRAY_LEN(sets); i++) {
         if (sets[i].set->count == 0) {
             continue;
         }
-        buf_printf(out, "\"%s\":[", sets[i].name);
+        json_open_array(&json, sets[i].name);
         for (size_t k = 0; k < sets[i].set->count; k++) {
-            buf_printf(out, "%s%" PRIu64, k == 0 ? "" : ",", sets[i].set->ids[k]);
+            json_put_u64(&json, nullptr, sets[i].set->ids[k]);
         }
-        buf_append_str(out, "],");
+        json_close(&json);
     }
-    buf_printf(out, "\"auto_leave\":%s}", state->auto_leave ? "true" : "false");
+    json_put_bool(&json, "auto_leave", state->auto_leave);
+    json_end(&json);
 }
 
 /* Formats the row key of a member, its ID in hex, into `key`. */

@@ -4,8 +4,8 @@
 #include "offline/migrate.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "client/v2/keys2.h"
-#include "codec/json/json.h"
 #include "codec/proto/pbwire.h"
 #include "codec/proto/raftpb.h"
 #include "config/config.h"
@@ -181,21 +181,20 @@ static FALLIBLE read_tree(struct migration *m, const struct keys2_node **out)
 static void write_nodes(const struct migration *m, const struct keys2_node *node, struct buf *out)
 {
     if (!(m->options->skips_ttl && node->ttl_s != 0)) {
-        buf_append_str(out, "{\"key\":");
-        json_append_string(out, node->key.len == 0 ? SLICE("/") : node->key);
+        struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+        json_put_text(&json, "key", node->key.len == 0 ? SLICE("/") : node->key);
         if (node->is_dir) {
-            buf_append_str(out, ",\"dir\":true");
+            json_put_bool(&json, "dir", true);
         } else {
-            buf_append_str(out, ",\"value\":");
-            json_append_string(out, node->value);
+            json_put_text(&json, "value", node->value);
         }
         if (node->ttl_s != 0) {
-            buf_append_str(out, ",\"expiration\":");
-            json_append_string(out, node->expiration);
-            buf_printf(out, ",\"ttl\":%" PRId64, node->ttl_s);
+            json_put_text(&json, "expiration", node->expiration);
+            json_put_i64(&json, "ttl", node->ttl_s);
         }
-        buf_printf(out, ",\"modifiedIndex\":%" PRIu64 ",\"createdIndex\":%" PRIu64 "}",
-                   node->modified_index, node->created_index);
+        json_put_u64(&json, "modifiedIndex", node->modified_index);
+        json_put_u64(&json, "createdIndex", node->created_index);
+        json_end(&json);
     }
     for (size_t i = 0; i < node->node_count; i++) {
         write_nodes(m, &node->nodes[i], out);

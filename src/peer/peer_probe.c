@@ -3,10 +3,10 @@
  * Compatibility: the intervals, smoothing and messages are those of rafthttp's probing_status.go. Upstream has
  * two probers, one per kind of connection; here there is one. */
 #include "base/text/gotime.h"
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "peer/peers_priv.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #define RESPONSE_LEN_MAX 1024
@@ -165,9 +165,10 @@ void peers__serve_probe(struct peers *peers, struct http_request *request)
 {
     const struct http_field type = {SLICE("Content-Type"), SLICE("text/plain; charset=utf-8")};
     struct buf body = {0};
-    buf_append_str(&body, "{\"OK\":true,\"Now\":\"");
-    go_format_time(env_now_wall(peers->options.env), &body);
-    buf_append_str(&body, "\"}\n");
+    struct json_writer json = json_begin_object(&body, JSON_ESCAPE_GO);
+    json_put_bool(&json, "OK", true);
+    json_put_formatted(&json, "Now", go_format_time, env_now_wall(peers->options.env));
+    json_end_line(&json);
     http_reply(request, 200, &type, 1, buf_slice(&body));
     buf_fini(&body);
 }

@@ -7,9 +7,9 @@
  * Source: clientv3's naming/endpoints, for the keys and values, which Go's resolvers also read. */
 #include "proxy/grpc_proxy.h"
 
+#include "base/text/json_writer.h"
 #include "client/client_rpc.h"
 #include "client/lock/session.h"
-#include "codec/json/json.h"
 #include "codec/json/json_reader.h"
 #include "rpc.pb-c.h"
 
@@ -33,12 +33,12 @@ struct registry {
 /* Returns {"name":"HOST"}, which the registration holds as a string in "Metadata". */
 static struct slice metadata_json(const struct registry *registry, struct arena *arena)
 {
-    struct buf json = {0};
-    buf_append_str(&json, "{\"name\":");
-    json_append_string(&json, slice_str(registry->proxy->host_name));
-    buf_append_str(&json, "}");
-    struct slice copy = slice_of(arena_dup(arena, json.data, json.len), json.len);
-    buf_fini(&json);
+    struct buf text = {0};
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_str(&json, "name", registry->proxy->host_name);
+    json_end(&json);
+    struct slice copy = slice_of(arena_dup(arena, text.data, text.len), text.len);
+    buf_fini(&text);
     return copy;
 }
 
@@ -95,11 +95,11 @@ static void on_session_ready(struct client_session *session, const char *error, 
         return;
     }
     arena_init(&arena);
-    buf_append_str(&value, "{\"Op\":0,\"Addr\":");
-    json_append_string(&value, slice_str(registry->address));
-    buf_append_str(&value, ",\"Metadata\":");
-    json_append_string(&value, metadata_json(registry, &arena));
-    buf_append_str(&value, "}");
+    struct json_writer json = json_begin_object(&value, JSON_ESCAPE_GO);
+    json_put_u64(&json, "Op", 0);
+    json_put_str(&json, "Addr", registry->address);
+    json_put_text(&json, "Metadata", metadata_json(registry, &arena));
+    json_end(&json);
     put.key =
         pb_binary(slice_str(arena_printf(&arena, "%s/%s", registry->prefix, registry->address)));
     rewrite_range(&arena, proxy->rewriting.prefix, &put.key, &none);

@@ -2,6 +2,7 @@
  * URLs, which are saved for the next start, and the client URLs, to which requests are forwarded. */
 #include "proxy/v2_members.h"
 
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "net/client/http_fetch.h"
 
@@ -125,12 +126,9 @@ static void write_file(const struct v2_members *members)
     struct errbuf why;
     char *path = mem_printf("%s/cluster", members->options.dir);
     char *temporary = mem_printf("%s.bak", path);
-    buf_append_str(&text, "{\"PeerURLs\":[");
-    for (size_t i = 0; i < members->peers.count; i++) {
-        buf_append_str(&text, i == 0 ? "" : ",");
-        json_append_string(&text, slice_str(members->peers.items[i]));
-    }
-    buf_append_str(&text, "]}");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_strs(&json, "PeerURLs", members->peers.items, members->peers.count);
+    json_end(&json);
     if (disk_write_file(disk, temporary, buf_slice(&text), &why) != ERR_OK ||
         disk_rename(disk, temporary, path, &why) != ERR_OK ||
         disk_sync_dir(disk, members->options.dir, &why) != ERR_OK) {

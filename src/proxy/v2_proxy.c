@@ -10,7 +10,7 @@
 #include "proxy/v2_proxy.h"
 
 #include "base/metrics.h"
-#include "codec/json/json.h"
+#include "base/text/json_writer.h"
 #include "net/client/http_client.h"
 #include "net/server/http_cors.h"
 
@@ -173,10 +173,9 @@ static void reply_error(struct forward *forward, unsigned status, const char *me
     struct buf text = {0};
     LOG_WARN(&forward->proxy->options.members.log, message,
              log_str("remote", http_peer(forward->request)));
-    buf_append_str(&text, "{\"message\":");
-    json_append_string(
-        &text, slice_str(arena_printf(http_arena(forward->request), "httpproxy: %s", message)));
-    buf_append_str(&text, "}");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_strf(&json, "message", "httpproxy: %s", message);
+    json_end(&json);
     reply(forward->proxy, forward->request, status, "application/json", buf_slice(&text));
     buf_fini(&text);
 }
@@ -520,12 +519,9 @@ static void reply_endpoints(struct v2_proxy *proxy, struct http_request *request
         http_reply(request, 405, fields, field_count, SLICE("Method Not Allowed\n"));
         return;
     }
-    buf_append_str(&text, "{\"endpoints\":[");
-    for (size_t i = 0; i < count; i++) {
-        buf_append_str(&text, i == 0 ? "" : ",");
-        json_append_string(&text, slice_str(urls[i]));
-    }
-    buf_append_str(&text, "]}\n");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_strs(&json, "endpoints", urls, count);
+    json_end_line(&json);
     reply(proxy, request, 200, "text/plain; charset=utf-8", buf_slice(&text));
     buf_fini(&text);
 }

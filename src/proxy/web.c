@@ -2,9 +2,9 @@
  * are forwarded to a member, and /proxy/metrics has the proxy's own metrics. */
 #include "proxy/grpc_proxy.h"
 
+#include "base/text/json_writer.h"
 #include "client/client_rpc.h"
 #include "client/health_check.h"
-#include "codec/json/json.h"
 #include "codec/proto/status.h"
 #include "net/client/http_fetch.h"
 #include "rpc.pb-c.h"
@@ -72,11 +72,12 @@ static void check_member(struct health_request *health);
 static void reply_health(const struct health_request *health, const char *error)
 {
     struct buf body = {0};
-    buf_printf(&body, "{\"health\":\"%s\",\"reason\":", error == NULL ? "true" : "false");
-    json_append_string(&body, slice_str(error == NULL ? ""
-                                                      : arena_printf(http_arena(health->request),
-                                                                     "GET ERROR:%s", error)));
-    buf_append_str(&body, "}");
+    struct json_writer json = json_begin_object(&body, JSON_ESCAPE_GO);
+    json_put_str(&json, "health", error == NULL ? "true" : "false");
+    json_put_str(&json, "reason",
+                 error == NULL ? ""
+                               : arena_printf(http_arena(health->request), "GET ERROR:%s", error));
+    json_end(&json);
     if (error == NULL) {
         reply(health->request, 200, "text/plain; charset=utf-8", buf_slice(&body));
     } else {

@@ -2,6 +2,7 @@
  * "bound" is one limit of a rule, and the "subject" is the user, address range or key prefix that it applies to. */
 #include "state/rule.h"
 
+#include "base/text/json_writer.h"
 #include "base/text/url.h"
 #include "codec/json/json.h"
 
@@ -65,16 +66,15 @@ void rule_write_key(const struct rule *rule, struct buf *out)
 
 void rule_write_value(const struct rule *rule, struct buf *out)
 {
-    const char *separator = "{";
     ASSERT(rule->bounds != 0);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
     for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
         if (rule_has(rule, bound)) {
-            buf_printf(out, "%s\"%s\":", separator, rule_bound_field(bound));
-            buf_append_u64(out, rule->max[bound]);
-            separator = ",";
+            json_put_u64(&json, rule_bound_field(bound), rule->max[bound]);
         }
     }
-    buf_append_str(out, rule->is_report_only ? ",\"" REPORT_ONLY_FIELD "\":true}" : "}");
+    json_opt_bool(&json, REPORT_ONLY_FIELD, rule->is_report_only);
+    json_end(&json);
 }
 
 void rule_write_name(const struct rule *rule, struct buf *out)

@@ -4,8 +4,8 @@
  * CVE-2018-5702), CORS fields are added, OPTIONS ends there, then the path decides. */
 #include "api/api_priv.h"
 
+#include "base/text/json_writer.h"
 #include "codec/gzip.h"
-#include "codec/json/json.h"
 #include "codec/proto/pb.h"
 #include "env/posix/posix.h"
 #include "net/server/http_cors.h"
@@ -201,11 +201,14 @@ static void version(const struct web *web, struct http_request *request)
     }
     const char *cluster = web->is_client ? server_cluster_version(web->api->server)
                                          : web__version_to_join(web, request);
-    char *body = arena_printf(
-        http_arena(request), "{\"etcdserver\":\"%s\",\"etcdcluster\":\"%s\",\"storage\":\"%s\"}",
-        web->is_client ? CONFIG_ETCD_VERSION : CONFIG_PEER_VERSION,
-        cluster[0] == '\0' ? "not_decided" : cluster, server_storage_version(web->api->server));
-    web__reply(web, request, 200, "application/json", slice_str(body));
+    struct buf body = {0};
+    struct json_writer json = json_begin_object(&body, JSON_ESCAPE_GO);
+    json_put_str(&json, "etcdserver", web->is_client ? CONFIG_ETCD_VERSION : CONFIG_PEER_VERSION);
+    json_put_str(&json, "etcdcluster", cluster[0] == '\0' ? "not_decided" : cluster);
+    json_put_str(&json, "storage", server_storage_version(web->api->server));
+    json_end(&json);
+    web__reply(web, request, 200, "application/json", buf_slice(&body));
+    buf_fini(&body);
 }
 
 /* Whether the client lists gzip among what it takes, and not with q=0. */
@@ -266,17 +269,19 @@ static void debug_vars(const struct web *web, struct http_request *request)
     if (options->process_info != NULL) {
         options->process_info(&info);
     }
-    buf_append_str(&out, "{\n\"cmdline\": [");
+    struct json_writer json = json_begin_object(&out, JSON_ESCAPE_GO);
+    json.layout = JSON_LINES; /* Go's expvar has a line for each variable, and compact values. */
+    struct json_writer value = json_begin_array(json_slot(&json, "cmdline"), JSON_ESCAPE_GO);
     for (size_t i = 0; i < args->count; i++) {
-        buf_append_str(&out, i == 0 ? "" : ",");
-        json_append_string(&out, slice_str(args->items[i]));
+        json_put_str(&value, nullptr, args->items[i]);
     }
-    buf_printf(&out,
-               "],\n\"file_descriptor_limit\": %llu,\n\"memstats\": {\"Sys\":%llu},\n"
-               "\"raft.status\": ",
-               (unsigned long long)info.fd_max, (unsigned long long)info.resident_bytes);
-    server_raft_status_json(web->api->server, &out);
-    buf_append_str(&out, "\n}\n");
+    json_end(&value);
+    json_put_u64(&json, "file_descriptor_limit", info.fd_max);
+    value = json_begin_object(json_slot(&json, "memstats"), JSON_ESCAPE_GO);
+    json_put_u64(&value, "Sys", info.resident_bytes);
+    json_end(&value);
+    server_raft_status_json(web->api->server, json_slot(&json, "raft.status"));
+    json_end_line(&json);
     web__reply(web, request, 200, "application/json; charset=utf-8", buf_slice(&out));
     buf_fini(&out);
 }

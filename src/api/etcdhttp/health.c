@@ -6,8 +6,8 @@
  * request's arena and waits there for the server. */
 #include "api/api_priv.h"
 
+#include "base/text/json_writer.h"
 #include "base/text/log_recent.h"
-#include "codec/json/json.h"
 #include "machine/alarm.h"
 #include "peer/peer_health.h"
 #include "server/verdict.h"
@@ -353,9 +353,10 @@ static void health_answer(struct probe *probe, const char *reason)
     struct api *api = probe->web->api;
     struct buf body = {0};
     bool ok = reason[0] == '\0';
-    buf_printf(&body, "{\"health\":\"%s\",\"reason\":", ok ? "true" : "false");
-    json_append_string(&body, slice_str(reason));
-    buf_append_byte(&body, '}');
+    struct json_writer json = json_begin_object(&body, JSON_ESCAPE_GO);
+    json_put_str(&json, "health", ok ? "true" : "false");
+    json_put_str(&json, "reason", reason);
+    json_end(&json);
     metric_add(ok ? api->health_ok : api->health_failed, 1);
     if (ok) {
         web__reply(probe->web, probe->http, 200, NULL, buf_slice(&body));

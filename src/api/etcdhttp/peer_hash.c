@@ -4,6 +4,7 @@
  * Compatibility: upstream's HashKVRequest and HashKVResponse in JSON, with its status codes and error messages. */
 #include "api/api_priv.h"
 
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "codec/proto/pb.h"
 
@@ -38,13 +39,17 @@ static void on_done(struct server_request *request)
         return;
     }
     const Etcdserverpb__HashKVResponse *hash = decoded;
-    const char *body =
-        arena_printf(request->arena,
-                     "{\"header\":{\"revision\":%lld},\"hash\":%u,\"compact_revision\":%lld,"
-                     "\"hash_revision\":%lld}",
-                     (long long)hash->header->revision, hash->hash,
-                     (long long)hash->compact_revision, (long long)hash->hash_revision);
-    web__reply_with_cluster(call->web, call->http, "application/json", slice_str(body));
+    struct buf body = {0};
+    struct json_writer json = json_begin_object(&body, JSON_ESCAPE_GO);
+    json_open_object(&json, "header");
+    json_put_i64(&json, "revision", hash->header->revision);
+    json_close(&json);
+    json_put_u64(&json, "hash", hash->hash);
+    json_put_i64(&json, "compact_revision", hash->compact_revision);
+    json_put_i64(&json, "hash_revision", hash->hash_revision);
+    json_end(&json);
+    web__reply_with_cluster(call->web, call->http, "application/json", buf_slice(&body));
+    buf_fini(&body);
 }
 
 /* Parses the request. If it is invalid or meant for another cluster, responds with an error and returns false. */

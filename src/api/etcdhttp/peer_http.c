@@ -4,6 +4,7 @@
  * Compatibility: a member that joins or bootstraps a cluster gets the member list from GET /members. */
 #include "api/api_priv.h"
 
+#include "base/text/json_writer.h"
 #include "state/membership/member.h"
 
 #include "rpc.pb-c.h"
@@ -25,12 +26,11 @@ static void reply_with_members(const struct web *web, struct http_request *reque
 {
     const struct member_set *set = server_members(web->api->server);
     struct buf out = {0};
-    buf_append_byte(&out, '[');
+    struct json_writer json = json_begin_array(&out, JSON_ESCAPE_GO);
     for (size_t i = 0; i < member_set_count(set); i++) {
-        buf_append_str(&out, i == 0 ? "" : ",");
-        member_encode_row(member_set_at(set, i), &out);
+        member_encode_row(member_set_at(set, i), json_slot(&json, nullptr));
     }
-    buf_append_str(&out, "]\n");
+    json_end_line(&json);
     web__reply_with_cluster(web, request, "application/json", buf_slice(&out));
     buf_fini(&out);
 }

@@ -1,7 +1,7 @@
 /* Routes the requests of the v2 API, and writes the responses that all its paths share. */
 #include "api/v2http/v2_priv.h"
 
-#include "codec/json/json.h"
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 
 #include <inttypes.h>
@@ -74,9 +74,9 @@ void v2__reply_message(const struct web *web, struct http_request *request, unsi
         {SLICE("Content-Type"), SLICE("application/json")},
         {SLICE("X-Etcd-Cluster-Id"), v2__cluster_id(web, request)},
     };
-    buf_append_str(&text, "{\"message\":");
-    json_append_string(&text, slice_str(message));
-    buf_append_byte(&text, '}');
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_str(&json, "message", message);
+    json_end(&json);
     web__reply_fields(web, request, status, fields, omits_cluster_id ? 1 : 2, buf_slice(&text));
     buf_fini(&text);
 }
@@ -85,10 +85,12 @@ void v2__reply_message(const struct web *web, struct http_request *request, unsi
 void v2__reply_limited(const struct web *web, struct http_request *request, const char *why)
 {
     struct buf text = {0};
-    buf_printf(&text, "{\"errorCode\":%d,\"message\":\"Too Many Requests\",\"cause\":",
-               (int)V2_RAFT_INTERNAL);
-    json_append_string(&text, slice_str(why));
-    buf_append_str(&text, ",\"index\":0}");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_i64(&json, "errorCode", V2_RAFT_INTERNAL);
+    json_put_str(&json, "message", "Too Many Requests");
+    json_put_str(&json, "cause", why);
+    json_put_u64(&json, "index", 0);
+    json_end(&json);
     v2__reply_json(web, request, 429, &text);
     buf_fini(&text);
 }

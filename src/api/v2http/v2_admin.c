@@ -4,6 +4,7 @@
 #include "api/v2http/v2_priv.h"
 
 #include "base/text/gotime.h"
+#include "base/text/json_writer.h"
 #include "base/text/url.h"
 #include "codec/json/json.h"
 #include "codec/proto/pb.h"
@@ -15,35 +16,27 @@
 
 /* ---- members as JSON ------------------------------------------------------------------------- */
 
-static void write_urls(const char *name, const struct member_urls *urls, struct buf *out)
-{
-    buf_printf(out, ",\"%s\":[", name);
-    for (size_t i = 0; i < urls->count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_append_string(out, slice_str(urls->urls[i]));
-    }
-    buf_append_byte(out, ']');
-}
-
 static void write_member(const struct member *member, struct buf *out)
 {
-    buf_printf(out, "{\"id\":\"%" PRIx64 "\",\"name\":", member->id);
-    json_append_string(out, slice_str(member->name == NULL ? "" : member->name));
-    write_urls("peerURLs", &member->peer_urls, out);
-    write_urls("clientURLs", &member->client_urls, out);
-    buf_append_byte(out, '}');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_id(&json, "id", member->id);
+    json_put_str(&json, "name", member->name == NULL ? "" : member->name);
+    json_put_strs(&json, "peerURLs", member->peer_urls.urls, member->peer_urls.count);
+    json_put_strs(&json, "clientURLs", member->client_urls.urls, member->client_urls.count);
+    json_end(&json);
 }
 
 static void list_members(const struct web *web, struct http_request *request)
 {
     const struct member_set *set = server_members(web->api->server);
     struct buf text = {0};
-    buf_append_str(&text, "{\"members\":[");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_open_array(&json, "members");
     for (size_t i = 0; i < member_set_count(set); i++) {
-        buf_append_str(&text, i == 0 ? "" : ",");
-        write_member(member_set_at(set, i), &text);
+        write_member(member_set_at(set, i), json_slot(&json, nullptr));
     }
-    buf_append_str(&text, "]}");
+    json_close(&json);
+    json_end(&json);
     v2__reply_json(web, request, 200, &text);
     buf_fini(&text);
 }

@@ -16,6 +16,7 @@
 
 #include "api/v2http/v2_record.h"
 #include "base/password.h"
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 
 #include <stdio.h>
@@ -233,11 +234,10 @@ static bool find_user(struct auth_call *call, struct slice name, struct v2_user 
 static bool write_user(struct auth_call *call, const struct v2_user *user, struct buf *out,
                        struct slice *missing_out)
 {
-    struct v2_user name_only = {.name = user->name};
     bool has_all = true;
     size_t written = 0;
-    v2_user_write(&name_only, out);
-    out->len -= sizeof(",\"roles\":null}") - 1; /* Cut off the end, to append the roles in full. */
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_text(&json, "user", user->name);
     for (size_t i = 0; i < user->roles.count; i++) {
         struct slice role;
         if (!find_role(call, user->roles.items[i], &role)) {
@@ -245,10 +245,15 @@ static bool write_user(struct auth_call *call, const struct v2_user *user, struc
             has_all = false;
             continue;
         }
-        buf_append_str(out, written++ == 0 ? ",\"roles\":[" : ",");
-        buf_append_slice(out, role);
+        if (written++ == 0) {
+            json_open_array(&json, "roles");
+        }
+        buf_append_slice(json_slot(&json, nullptr), role);
     }
-    buf_append_str(out, written > 0 ? "]}" : "}");
+    if (written > 0) {
+        json_close(&json);
+    }
+    json_end(&json);
     return has_all;
 }
 
@@ -258,16 +263,21 @@ static void list_users(struct auth_call *call)
     struct slice *names =
         v2store_names(server_v2store(call->web->api->server), SLICE("/2/users"), &count);
     struct buf text = {0};
-    buf_append_str(&text, count == 0 ? "{\"users\":null" : "{\"users\":[");
-    for (size_t i = 0; i < count; i++) {
-        struct v2_user user;
-        struct slice missing;
-        if (find_user(call, names[i], &user)) {
-            buf_append_str(&text, text.data[text.len - 1] == '[' ? "" : ",");
-            (void)write_user(call, &user, &text, &missing);
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    if (count == 0) {
+        json_put_null(&json, "users");
+    } else {
+        json_open_array(&json, "users");
+        for (size_t i = 0; i < count; i++) {
+            struct v2_user user;
+            struct slice missing;
+            if (find_user(call, names[i], &user)) {
+                (void)write_user(call, &user, json_slot(&json, nullptr), &missing);
+            }
         }
+        json_close(&json);
     }
-    buf_append_str(&text, count == 0 ? "}" : "]}");
+    json_end(&json);
     v2__reply_json(call->web, call->http, 200, &text);
     buf_fini(&text);
     mem_free(names);
@@ -280,20 +290,21 @@ static void list_roles(struct auth_call *call)
         v2store_names(server_v2store(call->web->api->server), SLICE("/2/roles"), &count);
     struct buf text = {0};
     bool has_root = false;
-    buf_append_str(&text, "{\"roles\":[");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_open_array(&json, "roles");
     for (size_t i = 0; i <= count; i++) {
         struct slice role = SLICE_EMPTY;
         /* The role root is not stored. Insert it at its place in the sorted list. */
         if (!has_root && (i == count || slice_cmp(SLICE(ROOT), names[i]) <= 0)) {
-            buf_append_str(&text, i == 0 ? ROOT_ROLE : "," ROOT_ROLE);
+            buf_append_str(json_slot(&json, nullptr), ROOT_ROLE);
             has_root = true;
         }
         if (i < count && find_record(call, "/2/roles/", names[i], &role)) {
-            buf_append_str(&text, text.data[text.len - 1] == '[' ? "" : ",");
-            buf_append_slice(&text, role);
+            buf_append_slice(json_slot(&json, nullptr), role);
         }
     }
-    buf_append_str(&text, "]}");
+    json_close(&json);
+    json_end(&json);
     v2__reply_json(call->web, call->http, 200, &text);
     buf_fini(&text);
     mem_free(names);
@@ -608,7 +619,9 @@ static void delete_role(struct auth_call *call)
 static void show_enabled(struct auth_call *call)
 {
     struct buf text = {0};
-    buf_printf(&text, "{\"enabled\":%s}", v2_auth_is_enabled(call->web) ? "true" : "false");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_bool(&json, "enabled", v2_auth_is_enabled(call->web));
+    json_end(&json);
     v2__reply_json(call->web, call->http, 200, &text);
     buf_fini(&text);
 }

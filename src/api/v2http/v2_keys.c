@@ -5,9 +5,8 @@
 #include "api/v2http/v2_priv.h"
 
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
-
-#include <inttypes.h>
 
 /* The most components of a path. Go parses no JSON deeper than 10,000 levels, and each directory takes two levels in
  * a .snap file. */
@@ -241,10 +240,15 @@ static void on_done(struct server_request *request)
         return;
     }
     bool is_ok = response->error == V2_OK;
-    struct slice text = is_ok && call->omits_value && may_omit_value(response->action)
-                            ? slice_str(arena_printf(arena, "{\"action\":\"%s\"}\n",
-                                                     v2_action_name(response->action)))
-                            : response->text;
+    struct slice text = response->text;
+    if (is_ok && call->omits_value && may_omit_value(response->action)) {
+        struct buf brief = {0};
+        struct json_writer json = json_begin_object(&brief, JSON_ESCAPE_GO);
+        json_put_str(&json, "action", v2_action_name(response->action));
+        json_end_line(&json);
+        text = slice_of(arena_dup(arena, brief.data, brief.len), brief.len);
+        buf_fini(&brief);
+    }
     struct errbuf why;
     unsigned status = !is_ok ? v2_error_status(response->error) : response->creates ? 201 : 200;
     /* Send the response if the memory limit allows it. An error response omits the two X-Raft fields. */

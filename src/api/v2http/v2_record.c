@@ -1,6 +1,7 @@
 /* Parses, writes and merges v2 users and roles. A `struct v2_names` is a list of role names or of key patterns. */
 #include "api/v2http/v2_record.h"
 
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "codec/json/json_reader.h"
 
@@ -29,18 +30,17 @@ static FALLIBLE names_read(struct arena *arena, const struct json *json, struct 
     return ERR_OK;
 }
 
-static void names_write(const struct v2_names *names, struct buf *out)
+static void names_write(struct json_writer *json, const char *name, const struct v2_names *names)
 {
     if (!names->is_given) {
-        buf_append_str(out, "null");
+        json_put_null(json, name);
         return;
     }
-    buf_append_byte(out, '[');
+    json_open_array(json, name);
     for (size_t i = 0; i < names->count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_append_string(out, names->items[i]);
+        json_put_text(json, nullptr, names->items[i]);
     }
-    buf_append_byte(out, ']');
+    json_close(json);
 }
 
 /* Returns the index of `name`, or names->count if it is absent. */
@@ -170,15 +170,11 @@ FALLIBLE v2_user_read(struct arena *arena, struct slice text, struct v2_user *ou
 
 void v2_user_write(const struct v2_user *user, struct buf *out)
 {
-    buf_append_str(out, "{\"user\":");
-    json_append_string(out, user->name);
-    if (user->password.len > 0) {
-        buf_append_str(out, ",\"password\":");
-        json_append_string(out, user->password);
-    }
-    buf_append_str(out, ",\"roles\":");
-    names_write(&user->roles, out);
-    buf_append_byte(out, '}');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_text(&json, "user", user->name);
+    json_opt_text(&json, "password", user->password);
+    names_write(&json, "roles", &user->roles);
+    json_end(&json);
 }
 
 void v2_user_attach_root(struct arena *arena, struct v2_user *user)
@@ -250,13 +246,15 @@ FALLIBLE v2_role_read(struct arena *arena, struct slice text, struct v2_role *ou
 
 void v2_role_write(const struct v2_role *role, struct buf *out)
 {
-    buf_append_str(out, "{\"role\":");
-    json_append_string(out, role->name);
-    buf_append_str(out, ",\"permissions\":{\"kv\":{\"read\":");
-    names_write(&role->permissions.read, out);
-    buf_append_str(out, ",\"write\":");
-    names_write(&role->permissions.write, out);
-    buf_append_str(out, "}}}");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_text(&json, "role", role->name);
+    json_open_object(&json, "permissions");
+    json_open_object(&json, "kv");
+    names_write(&json, "read", &role->permissions.read);
+    names_write(&json, "write", &role->permissions.write);
+    json_close(&json);
+    json_close(&json);
+    json_end(&json);
 }
 
 bool v2_permissions_are_empty(const struct v2_permissions *permissions)

@@ -1,6 +1,7 @@
 #include "client/v2/keys2.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 
 #include <inttypes.h>
@@ -230,40 +231,31 @@ static void node_json(const struct keys2_node *node, struct buf *out)
         buf_append_str(out, "null");
         return;
     }
-    buf_append_str(out, "{\"key\":");
-    json_append_string(out, node->key);
-    buf_append_str(out, node->is_dir ? ",\"dir\":true,\"value\":" : ",\"value\":");
-    json_append_string(out, node->value);
-    buf_append_str(out, ",\"nodes\":");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_text(&json, "key", node->key);
+    json_opt_bool(&json, "dir", node->is_dir);
+    json_put_text(&json, "value", node->value);
     if (!node->has_nodes) {
-        buf_append_str(out, "null");
+        json_put_null(&json, "nodes");
     } else {
-        buf_append_byte(out, '[');
+        json_open_array(&json, "nodes");
         for (size_t i = 0; i < node->node_count; i++) {
-            buf_append_str(out, i > 0 ? "," : "");
-            node_json(&node->nodes[i], out);
+            node_json(&node->nodes[i], json_slot(&json, nullptr));
         }
-        buf_append_byte(out, ']');
+        json_close(&json);
     }
-    buf_printf(out, ",\"createdIndex\":%" PRIu64 ",\"modifiedIndex\":%" PRIu64, node->created_index,
-               node->modified_index);
-    if (node->expiration.len > 0) {
-        buf_append_str(out, ",\"expiration\":");
-        json_append_string(out, node->expiration);
-    }
-    if (node->ttl_s != 0) {
-        buf_printf(out, ",\"ttl\":%" PRId64, node->ttl_s);
-    }
-    buf_append_byte(out, '}');
+    json_put_u64(&json, "createdIndex", node->created_index);
+    json_put_u64(&json, "modifiedIndex", node->modified_index);
+    json_opt_text(&json, "expiration", node->expiration);
+    json_opt_i64(&json, "ttl", node->ttl_s);
+    json_end(&json);
 }
 
 void keys2_event_json(const struct keys2_event *event, struct buf *out)
 {
-    buf_append_str(out, "{\"action\":");
-    json_append_string(out, event->action);
-    buf_append_str(out, ",\"node\":");
-    node_json(event->node, out);
-    buf_append_str(out, ",\"prevNode\":");
-    node_json(event->previous, out);
-    buf_append_byte(out, '}');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_text(&json, "action", event->action);
+    node_json(event->node, json_slot(&json, "node"));
+    node_json(event->previous, json_slot(&json, "prevNode"));
+    json_end(&json);
 }

@@ -1,4 +1,4 @@
-/* JSON: hostile text into a small tree, and strings out in Go's escaping.
+/* JSON: hostile text into a small tree. base/text/json_writer.h writes JSON.
  *
  * A parsed tree lives in the caller's arena and is read-only. Numbers keep all 64 bits: member ids
  * do not fit a double. For documents of any size there is json_reader.h, on which this is built.
@@ -9,6 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 
 enum json_kind {
     JSON_NULL,
@@ -57,12 +58,5 @@ struct slice json_string_or(const struct json *json, struct slice fallback);
 bool json_bool_or(const struct json *json, bool fallback);
 /* ERR_NOT_FOUND when absent, ERR_INVALID when negative, fractional or no number. */
 FALLIBLE json_to_u64(const struct json *json, uint64_t *out);
-
-/* Appends `text` quoted and escaped as Go's encoding/json does: control characters, quotes, <, >,
- * &, U+2028 and U+2029 escaped, invalid UTF-8 replaced by \ufffd. */
-void json_append_string(struct buf *out, struct slice text);
-/* The same as protojson does it, which escapes only what JSON demands. It would refuse invalid UTF-8, which here
- * becomes U+FFFD. */
-void json_append_proto_string(struct buf *out, struct slice text);
 
 #endif

@@ -2,6 +2,8 @@
  * through our escaping. */
 #include "codec/json/json.h"
 
+#include "base/text/json_writer.h"
+
 #include <stdint.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -14,7 +16,7 @@ static void walk(const struct json *json, size_t depth)
         struct buf text = {0};
         struct json *again = NULL;
         arena_init(&arena);
-        json_append_string(&text, json->string);
+        json_quote(&text, json->string, JSON_ESCAPE_GO);
         if (json_parse(&arena, buf_slice(&text), &again, NULL) == ERR_OK) {
             ASSERT(slice_eq(again->string, json->string));
         } else {

@@ -1,5 +1,7 @@
 #include "codec/json/json.h"
 
+#include "base/text/json_writer.h"
+
 #include "unit.h"
 
 TEST(json, a_tree_keeps_order_and_all_64_bits)
@@ -95,7 +97,7 @@ TEST(json, strings_are_escaped_as_go_does)
     };
     for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {
         struct buf out = {0};
-        json_append_string(&out, slice_str(pairs[i][0]));
+        json_quote(&out, slice_str(pairs[i][0]), JSON_ESCAPE_GO);
         assert_string_equal(buf_cstr(&out), pairs[i][1]);
         buf_fini(&out);
     }
@@ -145,7 +147,7 @@ TEST(json, runs_of_every_byte_are_escaped_in_both_styles)
         }
         buf_append_str(&text, "\xe2\x80\xa9\xc3\xa4.");
         buf_printf(&want, "%s\xc3\xa4.\"", is_go ? "\\u2029" : "\xe2\x80\xa9");
-        (is_go ? json_append_string : json_append_proto_string)(&got, buf_slice(&text));
+        json_quote(&got, buf_slice(&text), is_go ? JSON_ESCAPE_GO : JSON_ESCAPE_PROTO);
         assert_string_equal(buf_cstr(&got), buf_cstr(&want));
         buf_fini(&text);
         buf_fini(&want);

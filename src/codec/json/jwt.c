@@ -1,6 +1,7 @@
 #include "codec/json/jwt.h"
 
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 
 #include <math.h>
 #include <openssl/ecdsa.h>
@@ -297,7 +298,10 @@ FALLIBLE jwt_sign(const struct jwt_key *key, struct slice claims, struct buf *ou
     if (key->method->family != HMAC_SHA && key->pair == NULL) {
         return ERR_INVALID;
     }
-    buf_printf(&text, "{\"alg\":\"%s\",\"typ\":\"JWT\"}", key->method->name);
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    json_put_str(&json, "alg", key->method->name);
+    json_put_str(&json, "typ", "struct json_writer *jsonT");
+    json_end(&json);
     size_t start = out->len;
     put_part(buf_slice(&text), out);
     buf_append_byte(out, '.');

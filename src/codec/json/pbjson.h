@@ -13,6 +13,7 @@
 #ifndef CODEC_PBJSON_H
 #define CODEC_PBJSON_H
 
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 
 enum pbjson_style {
@@ -24,20 +25,19 @@ enum pbjson_style {
 /* Appends. `message` is any generated struct of etcd's client API. */
 void pbjson_encode(const void *message, enum pbjson_style style, struct buf *out);
 
-/* Appends `text` quoted, with what JSON demands escaped and nothing else: PBJSON_PROTO's
- * strings. */
-void pbjson_append_string(struct buf *out, struct slice text);
-
 /* A message that comes in pieces, as it is made, in PBJSON_PROTO's style: no more of it is in
  * memory than one field. Its fields must come in the order of their declaration; what is not
  * well-formed is an ASSERT, so this is for messages of our own making. */
 struct pbjson_pieces {
     const ProtobufCMessageDescriptor *type;
-    struct buf rest;  /* of a field that is not whole */
-    const void *open; /* the repeated field whose list is open */
-    bool has_fields;  /* the object is not empty */
+    struct buf rest;                      /* of a field that is not whole */
+    const ProtobufCFieldDescriptor *open; /* the repeated field whose list is open */
+    struct json_writer json;
     bool has_begun;
 };
+/* Private: adds the fields of a message. *open is the repeated field whose list is open, before and after, or NULL. */
+void pbjson__put_fields(const ProtobufCMessage *message, enum pbjson_style style,
+                        struct json_writer *json, const ProtobufCFieldDescriptor **open);
 void pbjson_pieces_init(struct pbjson_pieces *pieces, const ProtobufCMessageDescriptor *type);
 /* Appends what the piece completes; `is_last`: the end of the object too. */
 void pbjson_pieces_add(struct pbjson_pieces *pieces, struct slice piece, bool is_last,

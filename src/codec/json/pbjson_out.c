@@ -3,7 +3,7 @@
 #include "codec/json/pbjson.h"
 
 #include "base/digest.h"
-#include "codec/json/json.h"
+#include "base/text/json_writer.h"
 #include "codec/proto/pb_priv.h"
 
 #include "rpc.pb-c.h"
@@ -41,38 +41,18 @@ static bool is_zero(pb_field *field, const void *value)
     UNREACHABLE(); /* no message of etcd's has other types */
 }
 
-void pbjson_append_string(struct buf *out, struct slice text)
-{
-    json_append_proto_string(out, text);
-}
-
-static void append_string(struct buf *out, struct slice text, enum pbjson_style style)
-{
-    if (style == PBJSON_PROTO) {
-        pbjson_append_string(out, text);
-    } else {
-        json_append_string(out, text);
-    }
-}
-
 /* An enum that has no name for a number is shown by the number. */
-static void append_enum(struct buf *out, pb_field *field, int32_t number, enum pbjson_style style)
+static void put_enum(struct json_writer *json, const char *name, pb_field *field, int32_t number,
+                     enum pbjson_style style)
 {
     const ProtobufCEnumValue *value =
         style == PBJSON_PROTO ? protobuf_c_enum_descriptor_get_value(field->descriptor, number)
                               : NULL;
     if (value != NULL) {
-        buf_printf(out, "\"%s\"", value->name);
+        json_put_str(json, name, value->name);
     } else {
-        buf_printf(out, "%d", number);
+        json_put_i64(json, name, number);
     }
-}
-
-static void append_hex(struct buf *out, struct slice bytes)
-{
-    buf_append_byte(out, '"');
-    buf_append_hex(out, bytes);
-    buf_append_byte(out, '"');
 }
 
 /* Numbers that other commands show and take in hexadecimal. */
@@ -88,117 +68,116 @@ static bool is_id(pb_field *field)
     return false;
 }
 
-static void append_value(pb_field *field, const void *value, enum pbjson_style style,
-                         struct buf *out)
+static void put_value(struct json_writer *json, const char *name, pb_field *field,
+                      const void *value, enum pbjson_style style)
 {
-    const char *quote = style == PBJSON_PROTO ? "\"" : "";
     int type = (int)field->type;
     if (style == PBJSON_HEX && type == PROTOBUF_C_TYPE_BYTES) {
-        append_hex(out, pb_bytes(*(const ProtobufCBinaryData *)value));
+        buf_append_hex(json_open_string(json, name), pb_bytes(*(const ProtobufCBinaryData *)value));
+        json_close_string(json);
         return;
     }
-    if (style == PBJSON_HEX && is_id(field) &&
-        (type == PROTOBUF_C_TYPE_INT64 || type == PROTOBUF_C_TYPE_UINT64)) {
-        buf_printf(out, "\"%llx\"", (unsigned long long)*(const uint64_t *)value);
+    bool is_64_bit = type == PROTOBUF_C_TYPE_INT64 || type == PROTOBUF_C_TYPE_UINT64;
+    if (style == PBJSON_HEX && is_64_bit && is_id(field)) {
+        json_put_id(json, name, *(const uint64_t *)value);
         return;
     }
     switch (type) {
     case PROTOBUF_C_TYPE_INT32:
-        buf_printf(out, "%d", *(const int32_t *)value);
+        json_put_i64(json, name, *(const int32_t *)value);
         return;
     case PROTOBUF_C_TYPE_ENUM:
-        append_enum(out, field, *(const int32_t *)value, style);
+        put_enum(json, name, field, *(const int32_t *)value, style);
         return;
     case PROTOBUF_C_TYPE_UINT32:
-        buf_printf(out, "%u", *(const uint32_t *)value);
+        json_put_u64(json, name, *(const uint32_t *)value);
         return;
     case PROTOBUF_C_TYPE_BOOL:
-        buf_append_str(out, *(const protobuf_c_boolean *)value != 0 ? "true" : "false");
+        json_put_bool(json, name, *(const protobuf_c_boolean *)value != 0);
         return;
     case PROTOBUF_C_TYPE_INT64:
-        buf_printf(out, "%s%lld%s", quote, (long long)*(const int64_t *)value, quote);
+        (style == PBJSON_PROTO ? json_put_quoted_i64 : json_put_i64)(json, name,
+                                                                     *(const int64_t *)value);
         return;
     case PROTOBUF_C_TYPE_UINT64:
-        buf_printf(out, "%s%llu%s", quote, (unsigned long long)*(const uint64_t *)value, quote);
+        if (style == PBJSON_PROTO) {
+            buf_append_u64(json_open_string(json, name), *(const uint64_t *)value);
+            json_close_string(json);
+        } else {
+            json_put_u64(json, name, *(const uint64_t *)value);
+        }
         return;
     case PROTOBUF_C_TYPE_STRING:
-        append_string(out, slice_str(*(const char *const *)value), style);
+        json_put_str(json, name, *(const char *const *)value);
         return;
     case PROTOBUF_C_TYPE_BYTES:
-        buf_append_byte(out, '"');
-        base64_encode(pb_bytes(*(const ProtobufCBinaryData *)value), out);
-        buf_append_byte(out, '"');
+        json_put_base64(json, name, pb_bytes(*(const ProtobufCBinaryData *)value));
         return;
     case PROTOBUF_C_TYPE_MESSAGE:
-        pbjson_encode(*(const void *const *)value, style, out);
+        pbjson_encode(*(const void *const *)value, style, json_slot(json, name));
         return;
     }
     UNREACHABLE();
 }
 
-static void append_name(const char *name, bool *any, struct buf *out)
+static bool is_present(const ProtobufCMessage *message, pb_field *field)
 {
-    buf_append_str(out, *any ? ",\"" : "\"");
-    buf_append_str(out, name);
-    buf_append_str(out, "\":");
-    *any = true;
+    if (field->label == PROTOBUF_C_LABEL_REPEATED) {
+        return *(const size_t *)at(message, field->quantifier_offset) > 0;
+    }
+    if (pb__is_oneof(field)) {
+        return *(const uint32_t *)at(message, field->quantifier_offset) == field->id;
+    }
+    return !is_zero(field, at(message, field->offset));
 }
 
-static void append_repeated(const ProtobufCMessage *message, pb_field *field,
-                            enum pbjson_style style, bool *any, struct buf *out)
+void pbjson__put_fields(const ProtobufCMessage *message, enum pbjson_style style,
+                        struct json_writer *json, pb_field **open)
 {
-    size_t count = *(const size_t *)at(message, field->quantifier_offset);
-    const uint8_t *elements = *(const uint8_t *const *)at(message, field->offset);
-    if (count == 0) {
-        return;
+    for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
+        pb_field *field = &message->descriptor->fields[i];
+        const void *value = at(message, field->offset);
+        if (!is_present(message, field)) {
+            continue;
+        }
+        if (*open != NULL && *open != field) {
+            json_close(json);
+            *open = NULL;
+        }
+        if (field->label == PROTOBUF_C_LABEL_REPEATED) {
+            if (*open == NULL) {
+                json_open_array(json, field->name);
+                *open = field;
+            }
+            size_t count = *(const size_t *)at(message, field->quantifier_offset);
+            for (size_t k = 0; k < count; k++) {
+                put_value(json, NULL, field,
+                          at(*(const void *const *)value, k * pb__element_size(field)), style);
+            }
+        } else if (pb__is_oneof(field) && style != PBJSON_PROTO) {
+            json_open_object(json, go_oneof_name(message->descriptor));
+            put_value(json, field->name, field, value, style);
+            json_close(json);
+        } else {
+            put_value(json, field->name, field, value, style);
+        }
     }
-    append_name(field->name, any, out);
-    for (size_t i = 0; i < count; i++) {
-        buf_append_byte(out, i == 0 ? '[' : ',');
-        append_value(field, elements + i * pb__element_size(field), style, out);
-    }
-    buf_append_byte(out, ']');
-}
-
-static void append_oneof(const ProtobufCMessage *message, pb_field *field, enum pbjson_style style,
-                         bool *any, struct buf *out)
-{
-    const void *value = at(message, field->offset);
-    if (*(const uint32_t *)at(message, field->quantifier_offset) != field->id) {
-        return;
-    }
-    if (style == PBJSON_PROTO) {
-        append_name(field->name, any, out);
-        append_value(field, value, style, out);
-        return;
-    }
-    append_name(go_oneof_name(message->descriptor), any, out);
-    buf_printf(out, "{\"%s\":", field->name);
-    append_value(field, value, style, out);
-    buf_append_byte(out, '}');
 }
 
 void pbjson_encode(const void *base, enum pbjson_style style, struct buf *out)
 {
     const ProtobufCMessage *message = base;
-    bool any = false;
-    buf_append_byte(out, '{');
-    for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
-        pb_field *field = &message->descriptor->fields[i];
-        const void *value = at(message, field->offset);
-        if (field->label == PROTOBUF_C_LABEL_REPEATED) {
-            append_repeated(message, field, style, &any, out);
-        } else if (pb__is_oneof(field)) {
-            append_oneof(message, field, style, &any, out);
-        } else if (!is_zero(field, value)) {
-            append_name(field->name, &any, out);
-            append_value(field, value, style, out);
-        }
+    pb_field *open = NULL;
+    struct json_writer json =
+        json_begin_object(out, style == PBJSON_PROTO ? JSON_ESCAPE_PROTO : JSON_ESCAPE_GO);
+    pbjson__put_fields(message, style, &json, &open);
+    if (open != NULL) {
+        json_close(&json);
     }
     /* Go shows an interface that holds nothing as null. */
-    if (style != PBJSON_PROTO && !any &&
+    if (style != PBJSON_PROTO && !json.has_items &&
         message->descriptor == &etcdserverpb__response_op__descriptor) {
-        buf_append_str(out, "\"Response\":null");
+        json_put_null(&json, "Response");
     }
-    buf_append_byte(out, '}');
+    json_end(&json);
 }

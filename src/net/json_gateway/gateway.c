@@ -8,6 +8,7 @@
 #include "net/json_gateway/gateway_priv.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "base/text/utf8.h"
 #include "codec/proto/status.h"
 
@@ -35,15 +36,13 @@
 static void error_json(const struct gateway_host *host, enum grpc_status status, const char *text,
                        struct buf *out)
 {
-    buf_append_byte(out, '{');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_PROTO);
     if (host->says_error_twice) {
-        buf_append_str(out, "\"error\":");
-        pbjson_append_string(out, slice_str(text));
-        buf_append_byte(out, ',');
+        json_put_str(&json, "error", text);
     }
-    buf_printf(out, "\"code\":%d,\"message\":", (int)status);
-    pbjson_append_string(out, slice_str(text));
-    buf_append_byte(out, '}');
+    json_put_i64(&json, "code", status);
+    json_put_str(&json, "message", text);
+    json_end(&json);
 }
 
 static void reply_json(const struct gateway_host *host, struct http_request *request,
@@ -186,9 +185,13 @@ static void on_message(void *ctx, struct slice message)
         pb_decode_limits(&arena, gateway->row->response, message, PB_LIMITS_NONE, &decoded, NULL);
     ASSERT(err == ERR_OK); /* the handler's own, or checked by it */
     buf_reset(&gateway->line);
-    buf_append_str(&gateway->line, is_stream ? "{\"result\":" : "");
-    pbjson_encode(decoded, PBJSON_PROTO, &gateway->line);
-    buf_append_str(&gateway->line, is_stream ? "}\n" : "");
+    if (is_stream) {
+        struct json_writer json = json_begin_object(&gateway->line, JSON_ESCAPE_PROTO);
+        pbjson_encode(decoded, PBJSON_PROTO, json_slot(&json, "result"));
+        json_end_line(&json);
+    } else {
+        pbjson_encode(decoded, PBJSON_PROTO, &gateway->line);
+    }
     arena_fini(&arena);
     if (is_stream) {
         struct buf line = gateway->line; /* An idle stream keeps no buffer. */
@@ -202,10 +205,13 @@ static void finish(struct gateway *gateway)
 {
     struct buf error = {0};
     bool is_stream = gateway->row->kind != GRPC_UNARY && !gateway->is_unread;
-    if (gateway->status != GRPC_OK) {
-        buf_append_str(&error, is_stream ? "{\"error\":" : "");
+    if (gateway->status != GRPC_OK && is_stream) {
+        struct json_writer json = json_begin_object(&error, JSON_ESCAPE_PROTO);
+        error_json(gateway->host, gateway->status, buf_cstr(&gateway->error),
+                   json_slot(&json, "error"));
+        json_end_line(&json);
+    } else if (gateway->status != GRPC_OK) {
         error_json(gateway->host, gateway->status, buf_cstr(&gateway->error), &error);
-        buf_append_str(&error, is_stream ? "}\n" : "");
     }
     gateway->carrier->end(gateway, gateway->status, buf_slice(&error));
     buf_fini(&error);

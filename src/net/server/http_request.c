@@ -7,6 +7,7 @@
 #include "net/server/http_request_priv.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "base/text/log_recent.h"
 
 #include <stdlib.h>
@@ -79,7 +80,10 @@ bool http__can_write(const struct http_request *request)
 
 void http__busy_text(struct buf *out, const char *why)
 {
-    buf_printf(out, "{\"code\":%d,\"message\":\"%s\"}", (int)GRPC_RESOURCE_EXHAUSTED, why);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_PROTO);
+    json_put_i64(&json, "code", GRPC_RESOURCE_EXHAUSTED);
+    json_put_str(&json, "message", why);
+    json_end(&json);
 }
 
 /* ---- observers -------------------------------------------------------------------------- */

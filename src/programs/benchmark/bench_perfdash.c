@@ -3,9 +3,9 @@
  * It follows pkg/report of etcd 3.7: latencies are in milliseconds, the directory is $ARTIFACTS or "_artifacts", and
  * the file name contains the command and the time. */
 #include "base/text/gotime.h"
+#include "base/text/json_writer.h"
 #include "cli/environment.h"
 #include "cli/staged_file.h"
-#include "codec/json/json.h"
 #include "programs/benchmark/bench_priv.h"
 
 #include <math.h>
@@ -27,13 +27,23 @@ static void append_report(const struct bench_stats *stats, const char *operation
     for (char *p = label; *p != 0; p++) {
         *p = *p >= 'a' && *p <= 'z' ? (char)(*p - 'a' + 'A') : *p;
     }
-    buf_printf(out,
-               "{\n  \"version\": \"v1\",\n  \"dataItems\": [\n    {\n      \"data\": {\n"
-               "        \"Perc50\": %g,\n        \"Perc90\": %g,\n        \"Perc99\": %g\n"
-               "      },\n      \"labels\": {\n        \"Operation\": ",
-               percentile(stats, 50), percentile(stats, 90), percentile(stats, 99));
-    json_append_string(out, slice_str(label));
-    buf_append_str(out, "\n      },\n      \"unit\": \"ms\"\n    }\n  ]\n}");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json.layout = JSON_INDENTED;
+    json_put_str(&json, "version", "v1");
+    json_open_array(&json, "dataItems");
+    json_open_object(&json, nullptr);
+    json_open_object(&json, "data");
+    buf_printf(json_slot(&json, "Perc50"), "%g", percentile(stats, 50));
+    buf_printf(json_slot(&json, "Perc90"), "%g", percentile(stats, 90));
+    buf_printf(json_slot(&json, "Perc99"), "%g", percentile(stats, 99));
+    json_close(&json);
+    json_open_object(&json, "labels");
+    json_put_str(&json, "Operation", label);
+    json_close(&json);
+    json_put_str(&json, "unit", "ms");
+    json_close(&json);
+    json_close(&json);
+    json_end(&json);
     mem_free(label);
 }
 

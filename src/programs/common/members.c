@@ -7,6 +7,7 @@
  *   monitor  owns the connections, and starts samplings (programs/diagnosis/monitor.h) */
 #include "programs/common/members.h"
 
+#include "base/text/json_writer.h"
 #include "programs/common/output/hints.h"
 #include "programs/common/output/readable.h"
 
@@ -218,17 +219,16 @@ void members_print_tolerance(const Etcdcpb__FailureTolerance *tolerance, struct 
     buf_append_byte(out, '\n');
 }
 
-void members_json_cluster(const struct health *health, struct buf *out)
+void members_json_cluster(const struct health *health, struct json_writer *json)
 {
     const Etcdcpb__FailureTolerance *tolerance = health->tolerance;
-    buf_printf(out, ",\"quorum_lost\":%s", health->is_quorum_lost ? "true" : "false");
+    json_put_bool(json, "quorum_lost", health->is_quorum_lost);
     if (health->note[0] != 0) {
-        buf_append_byte(out, ',');
-        readable_member("members_note", slice_str(health->note), out);
+        readable_member(json, "members_note", slice_str(health->note));
     }
     if (tolerance != NULL) {
-        buf_printf(out, ",\"failure_tolerance\":%u,\"failure_tolerance_max\":%u,",
-                   tolerance->failures, tolerance->failures_max);
-        readable_member("failure_tolerance_reason", slice_str(tolerance->reason), out);
+        json_put_u64(json, "failure_tolerance", tolerance->failures);
+        json_put_u64(json, "failure_tolerance_max", tolerance->failures_max);
+        readable_member(json, "failure_tolerance_reason", slice_str(tolerance->reason));
     }
 }

@@ -5,6 +5,7 @@
 #ifndef CTL_MEMBERS_H
 #define CTL_MEMBERS_H
 
+#include "base/text/json_writer.h"
 #include "programs/common/ctl.h"
 #include "programs/diagnosis/monitor.h"
 #include "programs/survey/usage.h"
@@ -69,7 +70,7 @@ uint64_t members_lag(const struct member_row *leader, const struct member_row *m
 
 /* Appends the line "failure tolerance: N", with the leader's reason if there is one. */
 void members_print_tolerance(const Etcdcpb__FailureTolerance *tolerance, struct buf *out);
-/* Appends the fields about the quorum and the failure tolerance to a JSON object, each after a comma. */
-void members_json_cluster(const struct health *health, struct buf *out);
+/* Adds the fields about the quorum and the failure tolerance to a JSON object. */
+void members_json_cluster(const struct health *health, struct json_writer *json);
 
 #endif

@@ -1,7 +1,7 @@
 #include "programs/common/outcome.h"
 
+#include "base/text/json_writer.h"
 #include "cli/environment.h"
-#include "codec/json/json.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -14,8 +14,9 @@
 #define TEXT_BYTES_MAX 8192
 
 struct outcome {
-    /* `fields`, `notes` and `omissions` hold JSON items, each preceded by a comma. */
+    /* `fields`, `notes` and `omissions` hold JSON items without their brackets. */
     struct buf fields;
+    struct json_writer json; /* writes to `fields` */
     struct buf notes;
     struct buf omissions;
     struct buf diverted_text; /* standard output, if it is diverted */
@@ -33,6 +34,7 @@ struct outcome *outcome_new(void)
 {
     struct outcome *outcome = NEW(struct outcome);
     outcome->noun = "key";
+    outcome->json = json_continue_object(&outcome->fields, JSON_ESCAPE_GO, false);
     return outcome;
 }
 
@@ -57,8 +59,8 @@ __attribute__((format(printf, 4, 0))) static void print_and_list(struct ctl *ctl
     vsnprintf(text, sizeof(text), format, args);
     buf_printf(&ctl->err, "%s: %s\n", label, text);
     if (list->len < LISTED_BYTES_MAX) {
-        buf_append_byte(list, ',');
-        json_append_string(list, slice_str(text));
+        struct json_writer json = json_continue_array(list, JSON_ESCAPE_GO, list->len > 0);
+        json_put_str(&json, nullptr, text);
     }
 }
 
@@ -93,15 +95,22 @@ void outcome_begin_changes(struct ctl *ctl)
     ctl->outcome->has_changed = true;
 }
 
-struct buf *outcome_field(struct ctl *ctl, const char *name)
+struct json_writer *outcome_json(struct ctl *ctl)
 {
-    buf_printf(&ctl->outcome->fields, ",\"%s\":", name);
-    return &ctl->outcome->fields;
+    return &ctl->outcome->json;
+}
+
+void outcome_list_changes(struct ctl *ctl, struct slice items)
+{
+    struct json_writer *json = outcome_json(ctl);
+    json_open_array(json, "changes");
+    json_put_items(json, items);
+    json_close(json);
 }
 
 void outcome_count(struct ctl *ctl, const char *name, uint64_t count)
 {
-    buf_printf(outcome_field(ctl, name), "%" PRIu64, count);
+    json_put_u64(outcome_json(ctl), name, count);
 }
 
 void outcome_follow_lines(struct ctl *ctl)
@@ -252,57 +261,45 @@ static bool is_absent_upstream(const struct command_path *path)
     return false;
 }
 
-static void print_list(const char *name, const struct buf *items, struct buf *out)
+static void print_list(struct json_writer *json, const char *name, const struct buf *items)
 {
     if (items->len > 0) {
-        buf_printf(out, ",\"%s\":[", name);
-        buf_append_slice(out, slice_skip(buf_slice(items), 1));
-        buf_append_byte(out, ']');
-    }
-}
-
-static void print_text(const char *name, struct slice text, struct buf *out)
-{
-    if (text.len > 0) {
-        buf_printf(out, ",\"%s\":", name);
-        json_append_string(out, text);
+        json_open_array(json, name);
+        json_put_items(json, buf_slice(items));
+        json_close(json);
     }
 }
 
 static void add_report_field(struct ctl *ctl)
 {
-    struct buf *list = outcome_field(ctl, "report");
-    buf_append_byte(list, '[');
+    struct json_writer *json = outcome_json(ctl);
+    json_open_array(json, "report");
     for (struct slice rest = buf_slice(&ctl->outcome->diverted_text); rest.len > 0;) {
         struct slice line;
         rest = slice_split(rest, '\n', &line);
-        json_append_string(list, line);
-        buf_append_str(list, rest.len > 0 ? "," : "");
+        json_put_text(json, nullptr, line);
     }
-    buf_append_byte(list, ']');
+    json_close(json);
     ctl->outcome->diverts_text = false;
 }
 
 static void print_json(struct ctl *ctl, bool has_failed, bool is_partial)
 {
     const struct outcome *outcome = ctl->outcome;
-    struct buf *out = &ctl->out;
     /* With one object per line, a complete result adds no outcome line, even if the output is empty. */
     bool needs_outcome_line =
         outcome->is_json_lines ? has_failed || is_partial : !outcome->has_output;
     if (!needs_outcome_line && outcome->fields.len == 0) {
         return;
     }
-    buf_printf(out, "{\"outcome\":\"%s\"",
-               has_failed   ? "failed"
-               : is_partial ? "partial"
-                            : "complete");
-    buf_append_slice(out, buf_slice(&outcome->fields));
-    print_list("omissions", &outcome->omissions, out);
-    print_list("notes", &outcome->notes, out);
-    print_text("error", buf_slice(&outcome->error), out);
-    print_text("accept", slice_str(outcome->offer == NULL ? "" : outcome->offer), out);
-    buf_append_str(out, "}\n");
+    struct json_writer json = json_begin_object(&ctl->out, JSON_ESCAPE_GO);
+    json_put_str(&json, "outcome", has_failed ? "failed" : is_partial ? "partial" : "complete");
+    json_put_items(&json, buf_slice(&outcome->fields));
+    print_list(&json, "omissions", &outcome->omissions);
+    print_list(&json, "notes", &outcome->notes);
+    json_opt_text(&json, "error", buf_slice(&outcome->error));
+    json_opt_text(&json, "accept", slice_str(outcome->offer == NULL ? "" : outcome->offer));
+    json_end_line(&json);
 }
 
 int outcome_end(struct ctl *ctl, int code)

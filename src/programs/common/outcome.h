@@ -24,6 +24,7 @@
 #ifndef CTL_OUTCOME_H
 #define CTL_OUTCOME_H
 
+#include "base/text/json_writer.h"
 #include "programs/common/ctl.h"
 
 #define OUTCOME_ACCEPT_FLAG                                                                        \
@@ -70,8 +71,10 @@ void outcome_begin_changes(struct ctl *ctl);
 bool outcome_is_json(const struct ctl *ctl);
 /* Adds a field to the JSON outcome. */
 void outcome_count(struct ctl *ctl, const char *name, uint64_t count);
-/* Begins a field of the JSON outcome, and returns the buffer to which the caller appends its value as JSON. */
-struct buf *outcome_field(struct ctl *ctl, const char *name);
+/* Returns the writer to which a command adds fields of the JSON outcome. */
+struct json_writer *outcome_json(struct ctl *ctl);
+/* Adds the field `changes`, an array of the items that a writer of json_continue_array() has collected. */
+void outcome_list_changes(struct ctl *ctl, struct slice items);
 /* Declares that the output has one JSON object per line, so that any outcome but "complete" follows as another one. */
 void outcome_follow_lines(struct ctl *ctl);
 /* Declares that the output is plain text. With -w json, its lines go into the field "report" instead. */

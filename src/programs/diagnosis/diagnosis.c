@@ -12,8 +12,8 @@
  * unrelated fault of the same severity. */
 #include "programs/diagnosis/rules.h"
 
+#include "base/text/json_writer.h"
 #include "base/text/redact.h"
-#include "codec/json/json.h"
 
 struct rule {
     const char *name;
@@ -517,49 +517,45 @@ enum health_state diagnosis_state(const struct diagnosis *diagnosis, const struc
                                                                                    : health->state;
 }
 
-static void json_field(const char *name, const char *text, struct buf *out)
-{
-    buf_printf(out, ",\"%s\":", name);
-    json_append_string(out, slice_str(text));
-}
-
 static void json_finding(const struct finding *finding, struct buf *out)
 {
-    buf_printf(out, "{\"rule\":\"%s\"", finding->rule);
-    json_field("severity", severity_name(finding->severity), out);
-    json_field("member", finding->member, out);
-    buf_append_str(out, ",\"member_id\":\"");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_str(&json, "rule", finding->rule);
+    json_put_str(&json, "severity", severity_name(finding->severity));
+    json_put_str(&json, "member", finding->member);
     if (finding->member_id != 0) {
-        buf_printf(out, "%llx", (unsigned long long)finding->member_id);
+        json_put_id(&json, "member_id", finding->member_id);
+    } else {
+        json_put_str(&json, "member_id", "");
     }
-    buf_append_byte(out, '"');
-    json_field("summary", finding->summary, out);
-    json_field("evidence", finding->evidence, out);
-    json_field("command", finding->command, out);
-    json_field("manual", finding->manual, out);
-    json_field("cause", finding->cause, out);
-    buf_printf(out, ",\"past\":%s}", finding->is_past ? "true" : "false");
+    json_put_str(&json, "summary", finding->summary);
+    json_put_str(&json, "evidence", finding->evidence);
+    json_put_str(&json, "command", finding->command);
+    json_put_str(&json, "manual", finding->manual);
+    json_put_str(&json, "cause", finding->cause);
+    json_put_bool(&json, "past", finding->is_past);
+    json_end(&json);
 }
 
 void diagnosis_json(const struct diagnosis *diagnosis, struct buf *out)
 {
-    buf_printf(out, "{\"status\":\"%s\",\"seconds\":%.3f,\"findings\":[",
-               diagnosis_status(diagnosis), diagnosis->seconds);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_str(&json, "status", diagnosis_status(diagnosis));
+    json_put_fixed(&json, "seconds", diagnosis->seconds, 3);
+    json_open_array(&json, "findings");
     for (size_t i = 0; i < diagnosis->finding_count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_finding(&diagnosis->findings[i], out);
+        json_finding(&diagnosis->findings[i], json_slot(&json, nullptr));
     }
-    buf_append_str(out, "],\"unchecked\":[");
+    json_close(&json);
+    json_open_array(&json, "unchecked");
     for (size_t i = 0; i < diagnosis->unchecked_count; i++) {
         const struct unchecked *group = &diagnosis->unchecked[i];
-        buf_printf(out, "%s{\"rules\":[", i == 0 ? "" : ",");
-        for (size_t k = 0; k < group->rule_count; k++) {
-            buf_printf(out, "%s\"%s\"", k == 0 ? "" : ",", group->rules[k]);
-        }
-        buf_append_byte(out, ']');
-        json_field("members", group->members, out);
-        json_field("reason", group->reason, out);
-        buf_append_byte(out, '}');
+        json_open_object(&json, nullptr);
+        json_put_strs(&json, "rules", group->rules, group->rule_count);
+        json_put_str(&json, "members", group->members);
+        json_put_str(&json, "reason", group->reason);
+        json_close(&json);
     }
-    buf_append_str(out, "]}");
+    json_close(&json);
+    json_end(&json);
 }

@@ -5,9 +5,10 @@
  *
  * The keys come from one of three functions, which all feed add_to_prefix_row():
  *
- *   count_current_keys()   without --history: paged Range requests
- *   count_from_index()     --history: an etcd.c member sums the stored revisions from its index
- *   count_from_changes()   --history elsewhere, or at a past revision: all retained changes, sorted by key */
+ * count_current_keys() without --history: paged Range requests
+ * count_from_index() --history: an etcd.c member sums the stored revisions from its index
+ * count_from_changes() --history elsewhere, or at a past revision: all retained changes, sorted by key */
+#include "base/text/json_writer.h"
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
@@ -412,42 +413,41 @@ static void show_lines(const struct du *du, struct buf *out)
     show_line(du, &du->total, SLICE("(total)"), out);
 }
 
-static void json_usage(const struct du *du, const struct du_usage *usage, struct buf *out)
+static void json_usage(const struct du *du, const struct du_usage *usage, struct json_writer *json)
 {
-    buf_printf(out, "\"bytes\":%llu,", (unsigned long long)usage->bytes);
+    json_put_u64(json, "bytes", usage->bytes);
     if (du->counts_history) {
-        buf_printf(out, "\"current_bytes\":%llu,", (unsigned long long)usage->current_bytes);
+        json_put_u64(json, "current_bytes", usage->current_bytes);
     }
-    buf_printf(out, "\"keys\":%llu,\"%s\":%llu", (unsigned long long)usage->keys,
-               du->counts_history ? "revisions" : "writes", (unsigned long long)usage->writes);
+    json_put_u64(json, "keys", usage->keys);
+    json_put_u64(json, du->counts_history ? "revisions" : "writes", usage->writes);
 }
 
 static void json_row(const struct du *du, const struct row *row, struct buf *out)
 {
     struct buf resource = {0};
     resource_of(buf_slice(&row->prefix), &resource);
-    buf_append_byte(out, '{');
-    readable_member("prefix", buf_slice(&row->prefix), out);
-    buf_append_byte(out, ',');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    readable_member(&json, "prefix", buf_slice(&row->prefix));
     if (resource.len > 0) {
-        readable_member("resource", buf_slice(&resource), out);
-        buf_append_byte(out, ',');
+        readable_member(&json, "resource", buf_slice(&resource));
     }
-    json_usage(du, &row->usage, out);
-    buf_append_byte(out, '}');
+    json_usage(du, &row->usage, &json);
+    json_end(&json);
     buf_fini(&resource);
 }
 
 static void show_json(const struct du *du, int64_t revision, struct buf *out)
 {
-    buf_printf(out, "{\"revision\":%lld,", (long long)revision);
-    json_usage(du, &du->total, out);
-    buf_append_str(out, ",\"prefixes\":[");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_i64(&json, "revision", revision);
+    json_usage(du, &du->total, &json);
+    json_open_array(&json, "prefixes");
     for (size_t i = 0; i < du->count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_row(du, &du->rows[i], out);
+        json_row(du, &du->rows[i], json_slot(&json, nullptr));
     }
-    buf_append_str(out, "]}\n");
+    json_close(&json);
+    json_end_line(&json);
 }
 
 static int du_run(const struct command_call *call)

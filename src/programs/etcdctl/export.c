@@ -1,7 +1,7 @@
 /* `etcdctl export` prints one record per key, in key order, in the formats that records.h reads. */
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 #include "codec/json/gojson.h"
-#include "codec/json/pbjson.h"
 #include "codec/proto/pb.h"
 #include "programs/common/input/records.h"
 #include "programs/common/output/progress.h"
@@ -34,8 +34,9 @@ struct export {
     bool is_yaml;
     bool embeds_json_values;
     bool prints_details;
-    bool has_skipped_rule; /* the note about skipped limits and quotas has been printed */
-    uint64_t count;        /* records written so far */
+    bool has_skipped_rule;      /* the note about skipped limits and quotas has been printed */
+    uint64_t count;             /* records written so far */
+    struct json_writer records; /* begun with the first record */
 };
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
@@ -59,28 +60,32 @@ static bool is_embeddable_json(struct slice value)
     return fits;
 }
 
-static void write_json(const struct export *export, const Mvccpb__KeyValue *kv, struct buf *out)
+static void write_json(struct export *export, const Mvccpb__KeyValue *kv, struct buf *out)
 {
     struct slice value = pb_bytes(kv->value);
-    buf_append_str(out, export->count == 0 ? "[\n{" : ",\n{");
-    readable_member("key", pb_bytes(kv->key), out);
-    buf_append_byte(out, ',');
+    if (export->count == 0) {
+        export->records = json_begin_array(out, JSON_ESCAPE_GO);
+        export->records.layout = JSON_LINES;
+    }
+    struct json_writer json =
+        json_begin_object(json_slot(&export->records, nullptr), JSON_ESCAPE_GO);
+    readable_member(&json, "key", pb_bytes(kv->key));
     if (export->embeds_json_values && is_embeddable_json(value)) {
-        buf_append_str(out, "\"value_json\":");
-        buf_append_slice(out, value);
+        buf_append_slice(json_slot(&json, "value_json"), value);
     } else {
-        readable_member("value", value, out);
+        readable_member(&json, "value", value);
     }
     if (export->prints_details) {
-        buf_printf(out, ",\"create_revision\":%lld,\"mod_revision\":%lld,\"version\":%lld",
-                   (long long)kv->create_revision, (long long)kv->mod_revision,
-                   (long long)kv->version);
+        json_put_i64(&json, "create_revision", kv->create_revision);
+        json_put_i64(&json, "mod_revision", kv->mod_revision);
+        json_put_i64(&json, "version", kv->version);
     }
     /* Without this field, an import would turn a lock into a key that never expires. */
     if (kv->lease != 0) {
-        buf_printf(out, ",\"lease\":\"%016llx\"", (unsigned long long)kv->lease);
+        buf_printf(json_open_string(&json, "lease"), "%016llx", (unsigned long long)kv->lease);
+        json_close_string(&json);
     }
-    buf_append_byte(out, '}');
+    json_end(&json);
 }
 
 /* ---- YAML ------------------------------------------------------------------------------------ */
@@ -121,7 +126,7 @@ static void write_yaml_field(const char *start, const char *name, struct slice b
         }
     } else {
         buf_append_str(out, ": ");
-        pbjson_append_string(out, bytes);
+        json_quote(out, bytes, JSON_ESCAPE_PROTO);
         buf_append_byte(out, '\n');
     }
 }
@@ -169,7 +174,11 @@ static int write_all(struct export *export, struct slice prefix, int64_t revisio
             if (ctl__skips_rule(ctl, pb_bytes(page->kvs[i]->key), &export->has_skipped_rule)) {
                 continue;
             }
-            (export->is_yaml ? write_yaml : write_json)(export, page->kvs[i], &ctl->out);
+            if (export->is_yaml) {
+                write_yaml(export, page->kvs[i], &ctl->out);
+            } else {
+                write_json(export, page->kvs[i], &ctl->out);
+            }
             export->count++;
         }
         code = flush_output(ctl);
@@ -180,8 +189,11 @@ static int write_all(struct export *export, struct slice prefix, int64_t revisio
     if (code != CTL_OK) {
         return code;
     }
-    const char *end = export->is_yaml ? RECORDS_YAML_TRAILER "\n" : "\n]\n";
-    buf_append_str(&ctl->out, export->count == 0 ? "[]\n" : end);
+    if (export->count > 0 && !export->is_yaml) {
+        json_end_line(&export->records);
+    } else {
+        buf_append_str(&ctl->out, export->count == 0 ? "[]\n" : RECORDS_YAML_TRAILER "\n");
+    }
     return flush_output(ctl);
 }
 

@@ -4,6 +4,7 @@
  * Keys are read page by page at one revision, and search_key() prints the hits of each. The data of Kubernetes
  * Secrets is masked by default, and encrypted values cannot be searched. If either may have changed the result, the
  * command reports an omission (outcome_omit()), which makes its exit status 7. */
+#include "base/text/json_writer.h"
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
 #include "programs/common/outcome.h"
@@ -94,6 +95,7 @@ struct grep {
     bool shows_numbers;
     bool shows_binary;
     bool is_json;
+    struct json_writer record; /* of the current line, if is_json */
     bool has_match;
     uint64_t keys_searched;
     uint64_t keys_too_costly;
@@ -119,9 +121,9 @@ static void begin_record(struct grep *grep, const Mvccpb__KeyValue *kv)
 {
     struct buf *out = &grep->ctl->out;
     if (grep->is_json) {
-        buf_append_byte(out, '{');
-        readable_member("key", pb_bytes(kv->key), out);
-        buf_printf(out, ",\"mod_revision\":%lld", (long long)kv->mod_revision);
+        grep->record = json_begin_object(out, JSON_ESCAPE_GO);
+        readable_member(&grep->record, "key", pb_bytes(kv->key));
+        json_put_i64(&grep->record, "mod_revision", kv->mod_revision);
     } else {
         readable_line(pb_bytes(kv->key), SIZE_MAX, out);
     }
@@ -129,7 +131,10 @@ static void begin_record(struct grep *grep, const Mvccpb__KeyValue *kv)
 
 static void end_record(struct grep *grep)
 {
-    buf_append_str(&grep->ctl->out, grep->is_json ? "}\n" : "\n");
+    if (grep->is_json) {
+        json_end(&grep->record);
+    }
+    buf_append_byte(&grep->ctl->out, '\n');
     if (grep->ctl->out.len >= OUTPUT_BYTES_MAX) {
         flush_output(grep);
     }
@@ -141,11 +146,10 @@ static void print_hit(struct grep *grep, const Mvccpb__KeyValue *kv, const struc
     struct buf *out = &grep->ctl->out;
     begin_record(grep, kv);
     if (grep->is_json) {
-        buf_printf(out, ",\"line_number\":%llu", (unsigned long long)hit->line_number);
+        json_put_u64(&grep->record, "line_number", hit->line_number);
     }
     if (hit->line_number > 0 && grep->is_json) {
-        buf_append_byte(out, ',');
-        readable_member("line", hit->line, out);
+        readable_member(&grep->record, "line", hit->line);
     } else if (hit->line_number > 0) {
         if (grep->shows_numbers) {
             buf_printf(out, ":%llu", (unsigned long long)hit->line_number);
@@ -161,8 +165,11 @@ static void print_key_summary(struct grep *grep, const Mvccpb__KeyValue *kv, uin
 {
     if (grep->output == GREP_COUNTS && count > 0) {
         begin_record(grep, kv);
-        buf_append_str(&grep->ctl->out, grep->is_json ? ",\"count\":" : ":");
-        buf_append_u64(&grep->ctl->out, count);
+        if (grep->is_json) {
+            json_put_u64(&grep->record, "count", count);
+        } else {
+            buf_printf(&grep->ctl->out, ":%llu", (unsigned long long)count);
+        }
         end_record(grep);
     } else if (grep->output == (count > 0 ? GREP_MATCHING_KEYS : GREP_NONMATCHING_KEYS)) {
         begin_record(grep, kv);

@@ -3,6 +3,7 @@
  * Each change is formatted as it arrives, and printed immediately. With --limit, a heap buffers the newest ones
  * until all have been read. With --audit-log, a first pass over the changes collects their revisions, and the audit
  * logs are searched for their authors; the second pass prints. */
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 #include "programs/common/audit_log.h"
 #include "programs/common/backup_read.h"
@@ -223,33 +224,30 @@ static void show_json(struct history *history, const Mvccpb__Event *event, struc
     const Mvccpb__KeyValue *kv = event->kv;
     const char *who = audit_log_who(&history->who, kv->mod_revision);
     int64_t ms = 0;
-    buf_printf(out, "{\"revision\":%lld,", (long long)kv->mod_revision);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_i64(&json, "revision", kv->mod_revision);
     if (revision_times_of(&history->times, kv->mod_revision, &ms)) {
-        buf_append_str(out, "\"time\":\"");
-        time_text_print_utc(ms, out);
-        buf_append_str(out, "\",");
+        json_put_formatted(&json, "time", time_text_print_utc, ms);
     }
     if (who != NULL && who[0] != '\0') {
-        readable_member("who", slice_str(who), out);
-        buf_append_byte(out, ',');
+        readable_member(&json, "who", slice_str(who));
     } else if (history->shows_authors) {
-        buf_append_str(out, who == NULL ? "\"who_unknown\":true," : "\"lease_expired\":true,");
+        json_put_bool(&json, who == NULL ? "who_unknown" : "lease_expired", true);
     }
-    buf_printf(out, "\"change\":\"%s\",", change_name(event));
-    readable_member("key", pb_bytes(kv->key), out);
+    json_put_str(&json, "change", change_name(event));
+    readable_member(&json, "key", pb_bytes(kv->key));
     if (event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE) {
-        buf_printf(out, ",\"create_revision\":%lld,\"version\":%lld,",
-                   (long long)kv->create_revision, (long long)kv->version);
+        json_put_i64(&json, "create_revision", kv->create_revision);
+        json_put_i64(&json, "version", kv->version);
         if (kv->lease != 0) {
-            buf_printf(out, "\"lease\":\"%016llx\",", (unsigned long long)kv->lease);
+            json_put_strf(&json, "lease", "%016llx", (unsigned long long)kv->lease);
         }
-        readable_member("value", pb_bytes(kv->value), out);
+        readable_member(&json, "value", pb_bytes(kv->value));
     }
     if (history->shows_diff && event->prev_kv != NULL) {
-        buf_append_byte(out, ',');
-        readable_member("previous_value", pb_bytes(event->prev_kv->value), out);
+        readable_member(&json, "previous_value", pb_bytes(event->prev_kv->value));
     }
-    buf_append_str(out, "}\n");
+    json_end_line(&json);
 }
 
 static void drop_oldest(struct history *history)

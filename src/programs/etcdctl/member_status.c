@@ -4,7 +4,7 @@
 #include "programs/etcdctl/member_status.h"
 
 #include "base/replica_id.h"
-#include "codec/json/json.h"
+#include "base/text/json_writer.h"
 #include "programs/common/members.h"
 #include "programs/common/outcome.h"
 #include "programs/common/output/table.h"
@@ -143,50 +143,39 @@ static void print_table(struct ctl *ctl, const struct members *members)
     buf_fini(&urls);
 }
 
-static void json_text(const char *name, const char *text, struct buf *out)
-{
-    buf_printf(out, ",\"%s\":", name);
-    json_append_string(out, slice_str(text));
-}
-
 static void json_member(const struct health *health, const struct health_member *row,
                         struct buf *out)
 {
     const Etcdserverpb__Member *member = row->member;
-    buf_printf(out, "{\"id\":\"%llx\"", (unsigned long long)member->id);
-    json_text("name", member->name, out);
-    buf_append_str(out, ",\"client_urls\":[");
-    for (size_t i = 0; i < member->n_clienturls; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_append_string(out, slice_str(member->clienturls[i]));
-    }
-    buf_append_byte(out, ']');
-    json_text("role", role_of(health, row), out);
-    json_text("state", health_member_state_name(row->state), out);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_id(&json, "id", member->id);
+    json_put_str(&json, "name", member->name);
+    json_put_strs(&json, "client_urls", member->clienturls, member->n_clienturls);
+    json_put_str(&json, "role", role_of(health, row));
+    json_put_str(&json, "state", health_member_state_name(row->state));
     if (row->status != NULL) {
-        buf_printf(out, ",\"lag\":%llu", (unsigned long long)lag_of(health, row->status));
+        json_put_u64(&json, "lag", lag_of(health, row->status));
     } else {
-        json_text("errors", row->error, out);
+        json_put_str(&json, "errors", row->error);
     }
     if (leader_priority_of(row) != NULL) {
-        buf_printf(out, ",\"priority\":%llu",
-                   (unsigned long long)leader_priority_of(row)->priority);
+        json_put_u64(&json, "priority", leader_priority_of(row)->priority);
     }
-    buf_append_byte(out, '}');
+    json_end(&json);
 }
 
 /* The fields have the names of those of `etcdctl top`. */
 static void print_json(const struct members *members, struct buf *out)
 {
     const struct health *health = &members->result->health;
-    buf_append_str(out, "{\"members\":[");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_open_array(&json, "members");
     for (size_t i = 0; i < members->count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_member(health, members->list[i].health, out);
+        json_member(health, members->list[i].health, json_slot(&json, nullptr));
     }
-    buf_append_byte(out, ']');
-    members_json_cluster(health, out);
-    buf_append_str(out, "}\n");
+    json_close(&json);
+    members_json_cluster(health, &json);
+    json_end_line(&json);
 }
 
 static void print_survey(struct ctl *ctl, const struct members *members)

@@ -9,9 +9,9 @@
  *
  * "Namespace" means a Kubernetes namespace, except in avoid_namespace_proxies(). */
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 #include "base/text/utf8.h"
 #include "client/namespace_probe.h"
-#include "codec/json/json.h"
 #include "programs/common/backup_read.h"
 #include "programs/common/changes.h"
 #include "programs/common/outcome.h"
@@ -364,21 +364,18 @@ static void print_counts(const struct undo_counts *counts, struct buf *out)
 
 static bool append_change_json(void *ctx, const struct undo_change *change)
 {
-    struct buf *out = ctx;
-    buf_printf(out, "%s{\"action\":\"%s\",", out->data[out->len - 1] == '[' ? "" : ",",
-               undo_action_name(change->action));
+    struct json_writer *json = ctx;
+    json_open_object(json, nullptr);
+    json_put_str(json, "action", undo_action_name(change->action));
     if (utf8_valid(change->key)) {
-        buf_append_str(out, "\"key\":");
-        json_append_string(out, change->key);
+        json_put_text(json, "key", change->key);
     } else {
-        buf_append_str(out, "\"key_base64\":\"");
-        base64_encode(change->key, out);
-        buf_append_byte(out, '"');
+        json_put_base64(json, "key_base64", change->key);
     }
     if (change->action != UNDO_DELETE) {
-        buf_printf(out, ",\"revision\":%" PRId64, change->from_revision);
+        json_put_i64(json, "revision", change->from_revision);
     }
-    buf_append_byte(out, '}');
+    json_close(json);
     return true;
 }
 
@@ -396,7 +393,7 @@ static void add_json_fields(struct restore *restore, bool is_dry_run)
     const struct undo_summary *summary = undo_summary(restore->undo);
     const struct undo_outcome *outcome = undo_outcome(restore->undo);
     const struct undo_counts *counts = is_dry_run ? &summary->planned : &outcome->applied;
-    buf_append_str(outcome_field(ctl, "dry_run"), is_dry_run ? "true" : "false");
+    json_put_bool(outcome_json(ctl), "dry_run", is_dry_run);
     if (summary->revision != 0) {
         outcome_count(ctl, "revision", (uint64_t)summary->revision);
     }
@@ -434,10 +431,10 @@ static int print_plan(struct restore *restore)
     struct errbuf why;
     enum err err;
     if (outcome_is_json(ctl)) {
-        struct buf *list = outcome_field(ctl, "changes");
-        buf_append_byte(list, '[');
-        err = undo_visit(restore->undo, append_change_json, list, &why);
-        buf_append_byte(list, ']');
+        struct json_writer *json = outcome_json(ctl);
+        json_open_array(json, "changes");
+        err = undo_visit(restore->undo, append_change_json, json, &why);
+        json_close(json);
     } else if ((err = undo_visit(restore->undo, print_change, ctl, &why)) == ERR_OK) {
         print_summary(restore, &undo_summary(restore->undo)->planned,
                       " (dry run: nothing is written)");

@@ -7,6 +7,7 @@
  * result incomplete. */
 #include "programs/etcdctl/rules.h"
 
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 #include "programs/common/outcome.h"
 #include "programs/common/output/readable.h"
@@ -76,23 +77,24 @@ static const char *mode_of(const struct rule *rule, const Etcdcpb__RuleStatus *s
 static void write_json(const struct rule *rule, const char *mode, const Etcdcpb__RuleStatus *status,
                        struct buf *out)
 {
-    buf_printf(out, "{\"scope\":\"%s\",", rule_scope_name(rule->scope));
-    readable_member(rule->scope == RULE_QUOTA ? "prefix" : "name", rule->subject, out);
-    buf_printf(out, ",\"mode\":\"%s\"", mode);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_str(&json, "scope", rule_scope_name(rule->scope));
+    readable_member(&json, rule->scope == RULE_QUOTA ? "prefix" : "name", rule->subject);
+    json_put_str(&json, "mode", mode);
     for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
         if (rule_has(rule, bound)) {
-            buf_printf(out, ",\"%s\":%" PRIu64, rule_bound_field(bound), rule->max[bound]);
+            json_put_u64(&json, rule_bound_field(bound), rule->max[bound]);
         }
     }
     if (rule->scope == RULE_QUOTA && status != NULL) {
-        buf_printf(out, ",\"used_bytes\":%" PRIu64 ",\"used_keys\":%" PRIu64, status->used_bytes,
-                   status->used_keys);
+        json_put_u64(&json, "used_bytes", status->used_bytes);
+        json_put_u64(&json, "used_keys", status->used_keys);
     }
     if (status != NULL && status->share_bytes > 0) {
-        buf_printf(out, ",\"stored_bytes\":%" PRIu64 ",\"share_bytes\":%" PRIu64,
-                   status->stored_bytes, status->share_bytes);
+        json_put_u64(&json, "stored_bytes", status->stored_bytes);
+        json_put_u64(&json, "share_bytes", status->share_bytes);
     }
-    buf_append_byte(out, '}');
+    json_end(&json);
 }
 
 /* Adds a former rule to the JSON outcome, or null if there was no valid one. */
@@ -100,11 +102,11 @@ static void add_stored_rule_json(struct ctl *ctl, const char *field, const Mvccp
 {
     struct rule rule;
     struct errbuf why;
-    struct buf *out = outcome_field(ctl, field);
     if (kv != NULL && parse_stored(kv, &rule, &why) == ERR_OK) {
-        write_json(&rule, rule.is_report_only ? "report" : "enforce", NULL, out);
+        write_json(&rule, rule.is_report_only ? "report" : "enforce", NULL,
+                   json_slot(outcome_json(ctl), field));
     } else {
-        buf_append_str(out, "null");
+        json_put_null(outcome_json(ctl), field);
     }
 }
 
@@ -360,7 +362,7 @@ static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__K
             "proxy with --namespace, delete the rule there and connect to a member");
     }
     if (outcome_is_json(ctl)) {
-        write_json(rule, mode_of(rule, status), status, outcome_field(ctl, "rule"));
+        write_json(rule, mode_of(rule, status), status, json_slot(outcome_json(ctl), "rule"));
         add_stored_rule_json(ctl, "replaced", previous);
         return CTL_OK;
     }
@@ -444,14 +446,14 @@ int ctl__rule_delete(const struct command_call *call, const struct rule *rule)
 struct listing {
     struct ctl *ctl;
     struct table *table;
+    struct json_writer json; /* used if `table` is NULL */
     size_t count;
 };
 
 static void list_as_json(struct listing *listing, const struct rule *rule,
                          const Etcdcpb__RuleStatus *status)
 {
-    buf_append_str(&listing->ctl->out, listing->count == 0 ? "" : ",");
-    write_json(rule, mode_of(rule, status), status, &listing->ctl->out);
+    write_json(rule, mode_of(rule, status), status, json_slot(&listing->json, nullptr));
 }
 
 static void add_cell(struct table *table, bool is_known, uint64_t number)
@@ -595,10 +597,12 @@ int ctl__rule_list(const struct command_call *call, bool lists_quotas)
     }
     struct listing listing = {.ctl = ctl,
                               .table = format == PRINT_JSON ? NULL : table_for(lists_quotas)};
-    buf_append_str(&ctl->out, format == PRINT_JSON ? "[" : "");
+    if (format == PRINT_JSON) {
+        listing.json = json_begin_array(&ctl->out, JSON_ESCAPE_GO);
+    }
     list_stored(&listing, stored, &enforcement, lists_quotas);
     if (format == PRINT_JSON) {
-        buf_append_str(&ctl->out, "]\n");
+        json_end_line(&listing.json);
     } else if (listing.count > 0 || format == PRINT_TABLE) {
         table_draw(listing.table, &ctl->out);
     }

@@ -1,9 +1,9 @@
 /* The command `etcdctl user`. */
+#include "base/text/json_writer.h"
 #include "base/text/password_line.h"
 #include "programs/common/input/goscan.h"
 #include "programs/etcdctl/commands.h"
 
-#include "codec/json/json.h"
 #include "programs/common/output/print_priv.h"
 #include "programs/etcdctl/auth_shared.h"
 
@@ -256,21 +256,21 @@ static void print_user_details_json(struct printer *p,
                                     const Etcdserverpb__AuthUserGetResponse *user,
                                     const Etcdserverpb__AuthRoleGetResponse *const *roles)
 {
-    print__json(p, user);
-    p->out->len--; /* remove the closing brace */
-    bool is_empty = p->out->data[p->out->len - 1] == '{';
-    buf_append_str(p->out, is_empty ? "\"permissions\":[" : ",\"permissions\":[");
+    print__json(p, user, p->out);
+    struct json_writer json = json_reopen_object(p->out, JSON_ESCAPE_GO);
+    json_open_array(&json, "permissions");
     for (size_t i = 0; i < user->n_roles; i++) {
-        buf_append_str(p->out, i == 0 ? "{\"role\":" : ",{\"role\":");
-        json_append_string(p->out, slice_str(user->roles[i]));
-        buf_append_str(p->out, ",\"perm\":[");
+        json_open_object(&json, nullptr);
+        json_put_str(&json, "role", user->roles[i]);
+        json_open_array(&json, "perm");
         for (size_t k = 0; k < roles[i]->n_perm; k++) {
-            buf_append_str(p->out, k == 0 ? "" : ",");
-            print__json(p, roles[i]->perm[k]);
+            print__json(p, roles[i]->perm[k], json_slot(&json, nullptr));
         }
-        buf_append_str(p->out, "]}");
+        json_close(&json);
+        json_close(&json);
     }
-    buf_append_str(p->out, "]}\n");
+    json_close(&json);
+    json_end_line(&json);
 }
 
 /* user get --detail: prints the permissions of the roles as well. */

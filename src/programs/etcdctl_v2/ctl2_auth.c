@@ -1,6 +1,8 @@
 /* The v2 commands auth, user and role. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
+#include "base/text/json_writer.h"
+
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* Sends a request to /v2/auth, and frees `body`. Unless `out` is NULL, it receives the JSON response. Returns
@@ -54,22 +56,20 @@ static int open_with_name(struct ctl2 *ctl, const struct urfave_call *call, cons
 #define NO_USER "Please provide a username"
 #define NO_ROLE "Please provide a role name"
 
-/* Appends ,"name":["a","b"]; an item may hold several names separated by commas. */
-static void add_list(struct buf *out, const char *name, const char *const *items, size_t count)
+/* Adds "name":["a","b"]; an item may hold several names separated by commas. */
+static void add_list(struct json_writer *json, const char *name, const char *const *items,
+                     size_t count)
 {
-    const char *separator = "";
-    buf_printf(out, ",\"%s\":[", name);
+    json_open_array(json, name);
     for (size_t i = 0; i < count; i++) {
         struct slice rest = slice_str(items[i]);
         do {
             struct slice item;
             rest = slice_split(rest, ',', &item);
-            buf_append_str(out, separator);
-            json_append_string(out, ctl2__trim(item));
-            separator = ",";
+            json_put_text(json, nullptr, ctl2__trim(item));
         } while (rest.data != NULL);
     }
-    buf_append_byte(out, ']');
+    json_close(json);
 }
 
 /* ---- auth ------------------------------------------------------------------------------------ */
@@ -139,15 +139,13 @@ static const char *user_path(struct ctl2 *ctl, const char *name)
     return ctl2__path(ctl, "/v2/auth/users", name);
 }
 
-static void begin_user(struct buf *out, const char *name, const char *password)
+static struct json_writer begin_user(struct buf *out, const char *name, const char *password)
 {
-    buf_append_str(out, "{\"user\":");
-    json_append_string(out, slice_str(name));
-    if (password[0] != 0) {
-        buf_append_str(out, ",\"password\":");
-        json_append_string(out, slice_str(password));
-    }
-    buf_append_str(out, ",\"roles\":null");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_str(&json, "user", name);
+    json_opt_text(&json, "password", slice_str(password));
+    json_put_null(&json, "roles");
+    return json;
 }
 
 int ctl2__user_add_run(const struct urfave_call *call)
@@ -168,8 +166,8 @@ int ctl2__user_add_run(const struct urfave_call *call)
         code = ctl2__prompt_password(ctl, "New password: ", &password);
     }
     if (code == CTL2_OK) {
-        begin_user(&body, name, password);
-        buf_append_byte(&body, '}');
+        struct json_writer user = begin_user(&body, name, password);
+        json_end(&user);
         code = auth_request(ctl, call, "PUT", user_path(ctl, name), &body, NULL);
     }
     if (code == CTL2_OK) {
@@ -200,8 +198,8 @@ int ctl2__user_passwd_run(const struct urfave_call *call)
     int code = open_with_name(ctl, call, NO_USER);
     code = code == CTL2_OK ? ctl2__prompt_password(ctl, "New password: ", &password) : code;
     if (code == CTL2_OK) {
-        begin_user(&body, urfave_arg(call, 0), password);
-        buf_append_byte(&body, '}');
+        struct json_writer user = begin_user(&body, urfave_arg(call, 0), password);
+        json_end(&user);
         code = auth_request(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
     }
     if (code == CTL2_OK) {
@@ -222,9 +220,9 @@ static int change_roles(const struct urfave_call *call, const char *change)
     }
     int code = open_with_name(ctl, call, NO_USER);
     if (code == CTL2_OK) {
-        begin_user(&body, urfave_arg(call, 0), "");
-        add_list(&body, change, roles, count);
-        buf_append_byte(&body, '}');
+        struct json_writer user = begin_user(&body, urfave_arg(call, 0), "");
+        add_list(&user, change, roles, count);
+        json_end(&user);
         code = auth_request(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
     }
     if (code == CTL2_OK) {
@@ -281,11 +279,31 @@ static const char *role_path(struct ctl2 *ctl, const char *name)
     return ctl2__path(ctl, "/v2/auth/roles", name);
 }
 
-static void begin_role(struct buf *out, const char *name)
+/* `read` and `write` may be NULL. */
+static void add_paths(struct json_writer *json, const char *name, const char *read,
+                      const char *write)
 {
-    buf_append_str(out, "{\"role\":");
-    json_append_string(out, slice_str(name));
-    buf_append_str(out, ",\"permissions\":{\"kv\":{\"read\":null,\"write\":null}}");
+    json_open_object(json, name);
+    json_open_object(json, "kv");
+    for (size_t i = 0; i < 2; i++) {
+        const char *print_names = i == 0 ? "read" : "write";
+        const char *path = i == 0 ? read : write;
+        if (path != NULL) {
+            json_put_strs(json, print_names, &path, 1);
+        } else {
+            json_put_null(json, print_names);
+        }
+    }
+    json_close(json);
+    json_close(json);
+}
+
+static struct json_writer begin_role(struct buf *out, const char *name)
+{
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_str(&json, "role", name);
+    add_paths(&json, "permissions", NULL, NULL);
+    return json;
 }
 
 int ctl2__role_add_run(const struct urfave_call *call)
@@ -304,8 +322,8 @@ int ctl2__role_add_run(const struct urfave_call *call)
     if (response.err == ERR_OK && response.status == 200) {
         return ctl2__fail_plain(ctl, "Role %s already exists", name);
     }
-    begin_role(&body, name);
-    buf_append_byte(&body, '}');
+    struct json_writer role = begin_role(&body, name);
+    json_end(&role);
     code = auth_request(ctl, call, "PUT", role_path(ctl, name), &body, NULL);
     if (code == CTL2_OK) {
         buf_printf(&ctl->out, "Role %s created\n", name);
@@ -401,7 +419,6 @@ static int change_permissions(const struct urfave_call *call, const char *change
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct buf body = {0};
-    struct buf path = {0};
     bool reads = false;
     bool writes = false;
     const struct json *before = NULL;
@@ -416,13 +433,10 @@ static int change_permissions(const struct urfave_call *call, const char *change
     if (code != CTL2_OK) {
         return code;
     }
-    buf_append_byte(&path, '[');
-    json_append_string(&path, slice_str(urfave_str(call, "path")));
-    begin_role(&body, name);
-    buf_append_byte(&path, ']');
-    buf_printf(&body, ",\"%s\":{\"kv\":{\"read\":%s,\"write\":%s}}}", change,
-               reads ? buf_cstr(&path) : "null", writes ? buf_cstr(&path) : "null");
-    buf_fini(&path);
+    const char *path = urfave_str(call, "path");
+    struct json_writer role = begin_role(&body, name);
+    add_paths(&role, change, reads ? path : NULL, writes ? path : NULL);
+    json_end(&role);
     code = auth_request(ctl, call, "PUT", role_path(ctl, name), &body, &after);
     if (code != CTL2_OK) {
         return code;

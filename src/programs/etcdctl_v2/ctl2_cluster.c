@@ -2,6 +2,7 @@
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 #include "base/text/url.h"
 
 #define MEMBERS "/v2/members"
@@ -131,12 +132,13 @@ static FALLIBLE set_peer_urls(struct ctl2 *ctl, const char *text, struct client2
     struct url_list urls;
     struct buf body = {0};
     TRY(url_list_parse(&ctl->arena, slice_str(text), &urls, why));
-    buf_append_str(&body, "{\"peerURLs\":[");
+    struct json_writer json = json_begin_object(&body, JSON_ESCAPE_GO);
+    json_open_array(&json, "peerURLs");
     for (size_t i = 0; i < urls.count; i++) {
-        buf_append_str(&body, i > 0 ? "," : "");
-        json_append_string(&body, slice_str(urls.items[i].text));
+        json_put_str(&json, nullptr, urls.items[i].text);
     }
-    buf_append_str(&body, "]}");
+    json_close(&json);
+    json_end(&json);
     request->content_type = "application/json";
     request->body = slice_of(arena_dup(&ctl->arena, body.data, body.len), body.len);
     buf_fini(&body);

@@ -1,6 +1,7 @@
 /* The command `etcdutl hashkv`. */
 #include "programs/etcdutl/utl_priv.h"
 
+#include "base/text/json_writer.h"
 #include "programs/common/output/table.h"
 #include "state/mvcc/mvcc.h"
 
@@ -78,12 +79,14 @@ static int show_hash(struct ctl *ctl, const struct mvcc_hash_result *hash)
                    "\n\"Compact revision\" : %" PRId64 "\n",
                    hash->hash, hash->hash_revision, hash->compact_revision);
         return CTL_OK;
-    case PRINT_JSON:
-        buf_printf(&ctl->out,
-                   "{\"hash\":%" PRIu32 ",\"hashRevision\":%" PRId64 ",\"compactRevision\":%" PRId64
-                   "}\n",
-                   hash->hash, hash->hash_revision, hash->compact_revision);
+    case PRINT_JSON: {
+        struct json_writer json = json_begin_object(&ctl->out, JSON_ESCAPE_GO);
+        json_put_u64(&json, "hash", hash->hash);
+        json_put_i64(&json, "hashRevision", hash->hash_revision);
+        json_put_i64(&json, "compactRevision", hash->compact_revision);
+        json_end_line(&json);
         return CTL_OK;
+    }
     case PRINT_PROTOBUF:
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }

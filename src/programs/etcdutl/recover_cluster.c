@@ -9,8 +9,8 @@
  * 4. Ask for a confirmation, and restore. */
 #include "programs/etcdutl/recover_sources.h"
 
+#include "base/text/json_writer.h"
 #include "cli/command_repeat.h"
-#include "codec/json/json.h"
 #include "programs/common/input/time_text.h"
 #include "programs/common/outcome.h"
 
@@ -189,9 +189,9 @@ static void assess_and_print_choice(struct plan *plan)
 static void add_json_fields(struct plan *plan)
 {
     const struct recover_source *chosen = plan->sources.chosen;
-    json_append_string(outcome_field(plan->ctl, "source"), slice_str(chosen->label));
+    json_put_str(outcome_json(plan->ctl), "source", chosen->label);
     outcome_count(plan->ctl, "source_revision", (uint64_t)chosen->revision);
-    json_append_string(outcome_field(plan->ctl, "silent"), slice_str(plan->unresponsive));
+    json_put_str(outcome_json(plan->ctl), "silent", plan->unresponsive);
 }
 
 /* ---- refusals -------------------------------------------------------------------------------- */

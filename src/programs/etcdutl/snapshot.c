@@ -3,6 +3,7 @@
 
 #include "backup/gzip/reader.h"
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 #include "cli/humanize.h"
 #include "offline/snapshot_file.h"
 #include "programs/common/output/table.h"
@@ -51,15 +52,15 @@ static void show_fields(struct ctl *ctl, const struct dbstatus *status, bool wit
 
 static void show_json(struct ctl *ctl, const struct dbstatus *status, bool with_version)
 {
-    buf_printf(&ctl->out,
-               "{\"hash\":%" PRIu32 ",\"revision\":%" PRId64 ",\"totalKey\":%" PRId64
-               ",\"totalSize\":%" PRId64,
-               status->hash, status->revision, status->key_count, status->total_size);
+    struct json_writer json = json_begin_object(&ctl->out, JSON_ESCAPE_GO);
+    json_put_u64(&json, "hash", status->hash);
+    json_put_i64(&json, "revision", status->revision);
+    json_put_i64(&json, "totalKey", status->key_count);
+    json_put_i64(&json, "totalSize", status->total_size);
     if (with_version) {
-        buf_append_str(&ctl->out, ",\"version\":");
-        go_quote(slice_str(status->version), &ctl->out);
+        json_put_str(&json, "version", status->version);
     }
-    buf_append_str(&ctl->out, "}\n");
+    json_end_line(&json);
 }
 
 static int show_status(struct ctl *ctl, const struct dbstatus *status, bool with_version)

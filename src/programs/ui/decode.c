@@ -3,8 +3,8 @@
 #include "programs/ui/decode.h"
 
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 #include "codec/json/json_reader.h"
-#include "codec/json/pbjson.h"
 #include "programs/decode/compare.h"
 #include "programs/ui/ui_priv.h"
 
@@ -74,22 +74,23 @@ static FALLIBLE read_request(struct decode_job *job, struct decode_request *requ
     return err;
 }
 
-static void begin_response(struct decode_result result, struct buf *out)
+static struct json_writer begin_response(struct decode_result result, struct buf *out)
 {
-    buf_printf(out, "{\"kind\":\"%s\",\"masked\":%s,\"truncated\":%s,",
-               decode_kind_name(result.kind), result.is_masked ? "true" : "false",
-               result.is_truncated ? "true" : "false");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_PROTO);
+    json_put_str(&json, "kind", decode_kind_name(result.kind));
+    json_put_bool(&json, "masked", result.is_masked);
+    json_put_bool(&json, "truncated", result.is_truncated);
+    return json;
 }
 
 static void write_decoded(const struct decode_request *request, struct buf *out)
 {
     const struct decode_options options = {.show_secrets = request->options.show_secrets};
     struct buf text = {0};
-    begin_response(
+    struct json_writer json = begin_response(
         decode_value(buf_slice(&request->key), buf_slice(&request->value), options, &text), out);
-    buf_append_str(out, "\"text\":");
-    pbjson_append_string(out, buf_slice(&text));
-    buf_append_byte(out, '}');
+    json_put_text(&json, "text", buf_slice(&text));
+    json_end(&json);
     buf_fini(&text);
 }
 
@@ -100,22 +101,24 @@ static void write_diff(const struct decode_request *request, struct buf *out)
     struct comparison comparison;
     comparison_init(&comparison, buf_slice(&request->key), buf_slice(&request->old),
                     buf_slice(&request->new), request->options);
-    begin_response(comparison.result, out);
-    buf_append_str(out, "\"note\":");
-    pbjson_append_string(out, slice_str(comparison.note));
-    buf_append_str(out, ",\"runs\":[");
+    struct json_writer json = begin_response(comparison.result, out);
+    json_put_str(&json, "note", comparison.note);
+    json_open_array(&json, "runs");
     for (size_t i = 0; i < comparison.lines.run_count; i++) {
         struct line_run run = comparison.lines.runs[i];
-        buf_printf(out, "%s{\"op\":\"%s\",\"lines\":[", i == 0 ? "" : ",", ops[run.op]);
+        json_open_object(&json, nullptr);
+        json_put_str(&json, "op", ops[run.op]);
+        json_open_array(&json, "lines");
         for (size_t j = 0; j < run.count; j++) {
             struct slice line;
             run.text = slice_split(run.text, '\n', &line);
-            buf_append_str(out, j == 0 ? "" : ",");
-            pbjson_append_string(out, line);
+            json_put_text(&json, nullptr, line);
         }
-        buf_append_str(out, "]}");
+        json_close(&json);
+        json_close(&json);
     }
-    buf_append_str(out, "]}");
+    json_close(&json);
+    json_end(&json);
     comparison_fini(&comparison);
 }
 

@@ -3,6 +3,7 @@
  * sample. */
 #include "programs/ui/loads.h"
 
+#include "base/text/json_writer.h"
 #include "codec/json/pbjson.h"
 #include "codec/proto/pb.h"
 #include "programs/survey/usage.h"
@@ -79,16 +80,16 @@ void loads_record(struct loads *loads, const struct health *health, mono_ns now)
 static void append_delta(struct usage_delta *delta, struct buf *out)
 {
     usage_limit(delta, LOADS_CLIENTS_MAX);
-    buf_printf(out, "{\"seconds\":%.3f,\"loopSeconds\":%.6f,\"clients\":[",
-               (double)delta->interval_ns / (double)NS_PER_SEC,
-               (double)delta->loop_ns / (double)NS_PER_SEC);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_fixed(&json, "seconds", (double)delta->interval_ns / (double)NS_PER_SEC, 3);
+    json_put_fixed(&json, "loopSeconds", (double)delta->loop_ns / (double)NS_PER_SEC, 6);
+    json_open_array(&json, "clients");
     for (size_t i = 0; i < delta->count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        pbjson_encode(&delta->clients[i], PBJSON_PROTO, out);
+        pbjson_encode(&delta->clients[i], PBJSON_PROTO, json_slot(&json, nullptr));
     }
-    buf_append_str(out, "],\"others\":");
-    pbjson_encode(&delta->others, PBJSON_PROTO, out);
-    buf_append_byte(out, '}');
+    json_close(&json);
+    pbjson_encode(&delta->others, PBJSON_PROTO, json_slot(&json, "others"));
+    json_end(&json);
 }
 
 static const char *why_unavailable(const struct health_member *member)
@@ -111,7 +112,9 @@ void loads_append_json(const struct loads *loads, const struct health_member *me
     struct usage_delta delta;
     struct arena arena;
     if (why_unavailable(member) != NULL) {
-        buf_printf(out, "{\"error\":\"%s\"}", why_unavailable(member));
+        struct json_writer json = json_begin_object(out, JSON_ESCAPE_PROTO);
+        json_put_str(&json, "error", why_unavailable(member));
+        json_end(&json);
         return;
     }
     for (size_t i = 0; i < older->count; i++) {

@@ -2,8 +2,8 @@
  * collects every member's status and metrics and runs the health rules. Its result is the JSON of members.h. */
 #include "programs/ui/members.h"
 
+#include "base/text/json_writer.h"
 #include "client/cause.h"
-#include "codec/json/json.h"
 #include "codec/json/pbjson.h"
 #include "programs/diagnosis/monitor.h"
 #include "programs/ui/loads.h"
@@ -23,27 +23,6 @@ struct pending_request {
     struct sampling *sampling;
 };
 
-static const char *json_bool(bool value)
-{
-    return value ? "true" : "false";
-}
-
-static void append_text(const char *name, const char *text, struct buf *out)
-{
-    buf_printf(out, ",\"%s\":", name);
-    json_append_string(out, slice_str(text));
-}
-
-static void append_strings(const char *name, char *const *items, size_t count, struct buf *out)
-{
-    buf_printf(out, ",\"%s\":[", name);
-    for (size_t i = 0; i < count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_append_string(out, slice_str(items[i]));
-    }
-    buf_append_byte(out, ']');
-}
-
 /* Returns the etcd.c release of a member, or nothing if its metrics name none. Its status has only the API version. */
 static struct slice release_of(const struct sample *sample, uint64_t id)
 {
@@ -59,24 +38,23 @@ static void append_member(const struct loads *loads, const struct sample *sample
                           const struct health_member *row, struct buf *out)
 {
     const Etcdserverpb__Member *member = row->member;
-    buf_printf(out, "{\"id\":\"%llx\"", (unsigned long long)member->id);
-    append_text("name", member->name, out);
-    append_text("state", health_member_state_name(row->state), out);
-    append_text("endpoint", row->probe == NULL ? "" : row->probe->endpoint, out);
-    append_strings("peerURLs", member->peerurls, member->n_peerurls, out);
-    append_strings("clientURLs", member->clienturls, member->n_clienturls, out);
-    buf_printf(out, ",\"isLearner\":%s,\"status\":", json_bool(member->islearner));
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_id(&json, "id", member->id);
+    json_put_str(&json, "name", member->name);
+    json_put_str(&json, "state", health_member_state_name(row->state));
+    json_put_str(&json, "endpoint", row->probe == NULL ? "" : row->probe->endpoint);
+    json_put_strs(&json, "peerURLs", member->peerurls, member->n_peerurls);
+    json_put_strs(&json, "clientURLs", member->clienturls, member->n_clienturls);
+    json_put_bool(&json, "isLearner", member->islearner);
     if (row->status != NULL) {
-        pbjson_encode(row->status, PBJSON_PROTO, out);
+        pbjson_encode(row->status, PBJSON_PROTO, json_slot(&json, "status"));
     } else {
-        buf_append_str(out, "null");
+        json_put_null(&json, "status");
     }
-    append_text("error", row->error, out);
-    buf_append_str(out, ",\"release\":");
-    json_append_string(out, release_of(sample, member->id));
-    buf_append_str(out, ",\"load\":");
-    loads_append_json(loads, row, out);
-    buf_append_byte(out, '}');
+    json_put_str(&json, "error", row->error);
+    json_put_text(&json, "release", release_of(sample, member->id));
+    loads_append_json(loads, row, json_slot(&json, "load"));
+    json_end(&json);
 }
 
 static void append_result(const struct loads *loads, const struct sampling_result *sampling,
@@ -84,33 +62,35 @@ static void append_result(const struct loads *loads, const struct sampling_resul
 {
     const struct survey_result *result = sampling->survey;
     const struct health *health = &result->health;
-    buf_append_str(out, "{\"members\":[");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_open_array(&json, "members");
     for (size_t i = 0; i < health->count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        append_member(loads, sampling->sample, &health->members[i], out);
+        append_member(loads, sampling->sample, &health->members[i], json_slot(&json, nullptr));
     }
-    buf_append_str(out, "],\"alarms\":[");
+    json_close(&json);
+    json_open_array(&json, "alarms");
     for (size_t i = 0; result->alarms != NULL && i < result->alarms->n_alarms; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        pbjson_encode(result->alarms->alarms[i], PBJSON_PROTO, out);
+        pbjson_encode(result->alarms->alarms[i], PBJSON_PROTO, json_slot(&json, nullptr));
     }
-    buf_printf(out, "],\"state\":\"%s\",\"leader\":\"",
-               health_state_name(diagnosis_state(&sampling->diagnosis, health)));
+    json_close(&json);
+    json_put_str(&json, "state", health_state_name(diagnosis_state(&sampling->diagnosis, health)));
     if (health->leader != 0) {
-        buf_printf(out, "%llx", (unsigned long long)health->leader);
+        json_put_id(&json, "leader", health->leader);
+    } else {
+        json_put_str(&json, "leader", "");
     }
-    buf_printf(out, "\",\"isQuorumLost\":%s,\"isComplete\":%s,\"viaProxy\":%s",
-               json_bool(health->is_quorum_lost), json_bool(health->is_complete),
-               json_bool(health->via_proxy));
-    append_text("note", health->note, out);
-    buf_append_str(out, ",\"diagnosis\":");
-    diagnosis_json(&sampling->diagnosis, out);
+    json_put_bool(&json, "isQuorumLost", health->is_quorum_lost);
+    json_put_bool(&json, "isComplete", health->is_complete);
+    json_put_bool(&json, "viaProxy", health->via_proxy);
+    json_put_str(&json, "note", health->note);
+    diagnosis_json(&sampling->diagnosis, json_slot(&json, "diagnosis"));
     if (health->tolerance != NULL) {
-        buf_printf(out, ",\"failureTolerance\":{\"failures\":%u", health->tolerance->failures);
-        append_text("reason", health->tolerance->reason, out);
-        buf_append_byte(out, '}');
+        json_open_object(&json, "failureTolerance");
+        json_put_u64(&json, "failures", health->tolerance->failures);
+        json_put_str(&json, "reason", health->tolerance->reason);
+        json_close(&json);
     }
-    buf_append_byte(out, '}');
+    json_end(&json);
 }
 
 /* Responds with 503 and an error in the gateway's format, plus the findings that explain it. */
@@ -119,12 +99,12 @@ static void refuse_with_diagnosis(const struct pending_request *pending, const c
 {
     const struct http_field type = {SLICE("Content-Type"), SLICE("application/json")};
     struct buf out = {0};
-    buf_printf(&out, "{\"code\":%d", GRPC_UNAVAILABLE);
-    append_text("error", error, &out);
-    append_text("message", error, &out);
-    buf_append_str(&out, ",\"diagnosis\":");
-    diagnosis_json(diagnosis, &out);
-    buf_append_byte(&out, '}');
+    struct json_writer json = json_begin_object(&out, JSON_ESCAPE_GO);
+    json_put_i64(&json, "code", GRPC_UNAVAILABLE);
+    json_put_str(&json, "error", error);
+    json_put_str(&json, "message", error);
+    diagnosis_json(diagnosis, json_slot(&json, "diagnosis"));
+    json_end(&json);
     ui__reply(pending->ui, pending->request, 503, &type, 1, buf_slice(&out));
     buf_fini(&out);
 }

@@ -11,6 +11,7 @@
 #include "programs/ui/search.h"
 
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 #include "client/client_rpc.h"
 #include "client/range_pager.h"
 #include "codec/json/json.h"
@@ -60,13 +61,6 @@ struct step {
     struct errbuf why;
 };
 
-static void append_base64(struct slice bytes, struct buf *out)
-{
-    buf_append_byte(out, '"');
-    base64_encode(bytes, out);
-    buf_append_byte(out, '"');
-}
-
 /* ---- the job --------------------------------------------------------------------------------- */
 
 /* Returns the start of the UTF-8 character that contains the byte at `offset`. */
@@ -80,7 +74,7 @@ static size_t character_start(struct slice text, size_t offset)
 
 /* Appends the JSON fields "before", "match" and "after": the line cut into three parts around the match, with "…"
  * where it was shortened. "line" is their concatenation. */
-static void append_excerpt(const struct search_hit *hit, struct buf *out)
+static void append_excerpt(const struct search_hit *hit, struct json_writer *json)
 {
     static const char *const names[] = {"before", "match", "after"};
     struct slice line = hit->line;
@@ -98,11 +92,9 @@ static void append_excerpt(const struct search_hit *hit, struct buf *out)
         buf_append_str(&excerpt, i == 0 && cuts[0] > 0 ? "…" : "");
         buf_append(&excerpt, slice_skip(line, cuts[i]).data, cuts[i + 1] - cuts[i]);
         buf_append_str(&excerpt, i == 2 && cuts[3] < line.len ? "…" : "");
-        buf_printf(out, ",\"%s\":", names[i]);
-        json_append_string(out, slice_skip(buf_slice(&excerpt), start));
+        json_put_text(json, names[i], slice_skip(buf_slice(&excerpt), start));
     }
-    buf_append_str(out, ",\"line\":");
-    json_append_string(out, buf_slice(&excerpt));
+    json_put_text(json, "line", buf_slice(&excerpt));
     buf_fini(&excerpt);
 }
 
@@ -121,42 +113,43 @@ static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
     step->encrypted_count += step->search.is_encrypted;
     step->masked_count += step->search.is_masked && !step->search.is_encrypted;
     if (err == ERR_TOO_LARGE) {
-        buf_append_str(&step->skipped, step->skipped.len == 0 ? "" : ",");
-        append_base64(pb_bytes(kv->key), &step->skipped);
+        struct json_writer json =
+            json_continue_array(&step->skipped, JSON_ESCAPE_GO, step->skipped.len > 0);
+        json_put_base64(&json, nullptr, pb_bytes(kv->key));
     }
     if (!in_key && err != ERR_OK) {
         return;
     }
     bool is_binary = err == ERR_OK && search_is_binary(&step->search);
-    struct buf *out = &step->matches;
-    buf_append_str(out, step->match_count++ == 0 ? "{\"key\":" : ",{\"key\":");
-    append_base64(pb_bytes(kv->key), out);
-    buf_printf(out, ",\"mod_revision\":\"%lld\",\"in_key\":%s,\"line_number\":%llu,\"binary\":%s",
-               (long long)kv->mod_revision, in_key ? "true" : "false",
-               (unsigned long long)hit.line_number, is_binary ? "true" : "false");
+    struct json_writer json =
+        json_continue_array(&step->matches, JSON_ESCAPE_GO, step->match_count++ > 0);
+    json_open_object(&json, nullptr);
+    json_put_base64(&json, "key", pb_bytes(kv->key));
+    json_put_quoted_i64(&json, "mod_revision", kv->mod_revision);
+    json_put_bool(&json, "in_key", in_key);
+    json_put_u64(&json, "line_number", hit.line_number);
+    json_put_bool(&json, "binary", is_binary);
     if (is_binary) {
         hit = (struct search_hit){0};
     }
-    append_excerpt(&hit, out);
-    buf_append_byte(out, '}');
+    append_excerpt(&hit, &json);
+    json_close(&json);
 }
 
 /* A cursor is base64 of the revision, the number of searched keys and the limit, as 64-bit numbers, and of the next key. */
-static void append_cursor(const struct step *step, size_t done, struct buf *out)
+static void append_cursor(const struct step *step, size_t done, struct json_writer *json)
 {
     struct buf cursor = {0};
     put_le64(buf_extend(&cursor, 8), (uint64_t)step->pager.revision);
     put_le64(buf_extend(&cursor, 8), step->scanned + done);
     put_le64(buf_extend(&cursor, 8), (uint64_t)step->pager.limit);
     buf_append_slice(&cursor, buf_slice(&step->pager.from));
-    buf_append_str(out, ",\"cursor\":");
-    append_base64(buf_slice(&cursor), out);
+    json_put_base64(json, "cursor", buf_slice(&cursor));
     buf_fini(&cursor);
 }
 
 static void search_page(struct step *step, const Etcdserverpb__RangeResponse *page)
 {
-    struct buf *out = &step->response;
     size_t done = 0;
     while (done < page->n_kvs && step->match_count < UI_SEARCH_MATCHES_MAX &&
            step->search.work < STEP_WORK_MAX &&
@@ -164,17 +157,22 @@ static void search_page(struct step *step, const Etcdserverpb__RangeResponse *pa
         search_key(step, page->kvs[done++]);
     }
     range_pager_advance_by(&step->pager, page, done);
-    buf_printf(out, "{\"matches\":[%s],\"skipped\":[%s]", buf_cstr(&step->matches),
-               buf_cstr(&step->skipped));
-    buf_printf(out, ",\"masked\":%zu,\"encrypted\":%zu", step->masked_count, step->encrypted_count);
-    buf_printf(out, ",\"scanned\":%llu,\"total\":%llu,\"revision\":\"%lld\"",
-               (unsigned long long)step->scanned + done,
-               (unsigned long long)step->scanned + (unsigned long long)page->count,
-               (long long)step->pager.revision);
+    struct json_writer json = json_begin_object(&step->response, JSON_ESCAPE_GO);
+    json_open_array(&json, "matches");
+    json_put_items(&json, buf_slice(&step->matches));
+    json_close(&json);
+    json_open_array(&json, "skipped");
+    json_put_items(&json, buf_slice(&step->skipped));
+    json_close(&json);
+    json_put_u64(&json, "masked", step->masked_count);
+    json_put_u64(&json, "encrypted", step->encrypted_count);
+    json_put_u64(&json, "scanned", step->scanned + done);
+    json_put_u64(&json, "total", step->scanned + (uint64_t)page->count);
+    json_put_quoted_i64(&json, "revision", step->pager.revision);
     if (step->pager.has_more) {
-        append_cursor(step, done, out);
+        append_cursor(step, done, &json);
     }
-    buf_append_byte(out, '}');
+    json_end(&json);
 }
 
 static void step_run(struct job *job)

@@ -4,8 +4,8 @@
  * /, at which the browser exchanges the printed address's token for a session secret. */
 #include "programs/ui/ui_priv.h"
 
+#include "base/text/json_writer.h"
 #include "base/text/url.h"
-#include "codec/json/json.h"
 #include "codec/proto/pb.h"
 #include "net/tls/tls.h"
 #include "programs/ui/decode.h"
@@ -130,26 +130,21 @@ static void serve_info(struct ui *ui, struct http_request *request)
 {
     const struct client_options *cluster = &ui->options.cluster;
     struct buf out = {0};
-    buf_printf(&out, "{\"write\":%s,\"separator\":", ui->options.may_write ? "true" : "false");
-    json_append_string(&out, slice_str(ui->options.separator));
-    buf_append_str(&out, ",\"endpoints\":[");
-    for (size_t i = 0; i < cluster->endpoint_count; i++) {
-        buf_append_str(&out, i == 0 ? "" : ",");
-        json_append_string(&out, slice_str(cluster->endpoints[i]));
-    }
-    buf_append_str(&out, "],\"user\":");
-    json_append_string(&out, slice_str(cluster->username == NULL ? "" : cluster->username));
-    buf_append_str(&out, ",\"version\":");
-    json_append_string(&out, slice_str(ui->options.version));
+    struct json_writer json = json_begin_object(&out, JSON_ESCAPE_GO);
+    json_put_bool(&json, "write", ui->options.may_write);
+    json_put_str(&json, "separator", ui->options.separator);
+    json_put_strs(&json, "endpoints", cluster->endpoints, cluster->endpoint_count);
+    json_put_str(&json, "user", cluster->username == NULL ? "" : cluster->username);
+    json_put_str(&json, "version", ui->options.version);
     if (ui->options.fixed.revision != 0) {
-        buf_printf(&out, ",\"fixed\":{\"revision\":\"%lld\",\"at\":",
-                   (long long)ui->options.fixed.revision);
-        json_append_string(&out, slice_str(ui->options.fixed.at));
-        buf_append_str(&out, ",\"backup\":");
-        json_append_string(&out, slice_str(ui->options.fixed.backup));
-        buf_append_byte(&out, '}');
+        json_open_object(&json, "fixed");
+        json_put_quoted_i64(&json, "revision", ui->options.fixed.revision);
+        json_put_str(&json, "at", ui->options.fixed.at);
+        json_put_str(&json, "backup", ui->options.fixed.backup);
+        json_close(&json);
     }
-    buf_append_str(&out, ",\"page\":1}");
+    json_put_u64(&json, "page", 1);
+    json_end(&json);
     ui__reply_json(ui, request, buf_slice(&out));
     buf_fini(&out);
 }

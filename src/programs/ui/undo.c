@@ -9,6 +9,7 @@
 #include "programs/ui/undo.h"
 
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "programs/undo/time_poll.h"
 #include "programs/undo/undo.h"
@@ -82,49 +83,51 @@ static void fail_slot(struct slot *slot, enum grpc_status status, const char *te
 }
 
 /* Completes a JSON object with the remarks, and sends it. */
-static void respond(struct slot *slot, struct buf *json)
+static void respond(struct slot *slot, struct json_writer *json)
 {
     struct http_request *request = slot->request;
     struct undo_remark remark;
-    buf_append_str(json, ",\"remarks\":[");
-    for (size_t i = 0; undo_take_remark(slot->undo, &remark); i++) {
-        buf_printf(json, "%s{\"omission\":%s,\"text\":", i == 0 ? "" : ",",
-                   remark.is_omission ? "true" : "false");
-        json_append_string(json, slice_str(remark.text));
-        buf_append_byte(json, '}');
+    json_open_array(json, "remarks");
+    while (undo_take_remark(slot->undo, &remark)) {
+        json_open_object(json, nullptr);
+        json_put_bool(json, "omission", remark.is_omission);
+        json_put_str(json, "text", remark.text);
+        json_close(json);
     }
-    buf_append_str(json, "]}");
+    json_close(json);
+    json_end(json);
     slot->request = NULL;
-    ui__reply_json(slot->owner->ui, request, buf_slice(json));
-    buf_fini(json);
+    ui__reply_json(slot->owner->ui, request, buf_slice(json->out));
+    buf_fini(json->out);
 }
 
-static void append_counts(const struct undo_counts *counts, struct buf *out)
+static void append_counts(const struct undo_counts *counts, struct json_writer *json)
 {
-    buf_printf(out, "\"create\":%" PRIu64 ",\"update\":%" PRIu64 ",\"delete\":%" PRIu64,
-               counts->created, counts->updated, counts->deleted);
+    json_put_u64(json, "create", counts->created);
+    json_put_u64(json, "update", counts->updated);
+    json_put_u64(json, "delete", counts->deleted);
 }
 
 /* ---- preview ---------------------------------------------------------------------------------- */
 
 struct listing {
-    struct buf json;
+    struct json_writer *json;
     uint64_t count;
 };
 
 static bool list_change(void *ctx, const struct undo_change *change)
 {
     struct listing *listing = ctx;
-    struct buf *out = &listing->json;
-    buf_printf(out, "%s{\"action\":\"%s\",\"key\":\"", listing->count == 0 ? "" : ",",
-               undo_action_name(change->action));
-    base64_encode(change->key, out);
-    buf_printf(out,
-               "\",\"from_revision\":\"%" PRId64 "\",\"current_revision\":\"%" PRId64
-               "\",\"size\":%zu,\"loses_lease\":%s}",
-               change->from_revision, change->current_revision, change->value.len,
-               change->loses_lease ? "true" : "false");
-    return ++listing->count < LISTED_MAX && out->len < LISTED_BYTES_MAX;
+    struct json_writer *json = listing->json;
+    json_open_object(json, nullptr);
+    json_put_str(json, "action", undo_action_name(change->action));
+    json_put_base64(json, "key", change->key);
+    json_put_quoted_i64(json, "from_revision", change->from_revision);
+    json_put_quoted_i64(json, "current_revision", change->current_revision);
+    json_put_u64(json, "size", change->value.len);
+    json_put_bool(json, "loses_lease", change->loses_lease);
+    json_close(json);
+    return ++listing->count < LISTED_MAX && json->out->len < LISTED_BYTES_MAX;
 }
 
 /* Responds to a preview with the plan, and keeps the plan under a random ID if it can be applied. */
@@ -133,32 +136,36 @@ static void ui_undo_on_plan(void *ctx)
     struct slot *slot = ctx;
     const struct undo_summary *summary = undo_summary(slot->undo);
     uint64_t total = undo_counts_total(&summary->planned);
-    struct listing listing = {0};
-    struct buf *out = &listing.json;
+    struct buf out = {0};
     struct errbuf why;
     if (undo_error(slot->undo) != NULL) {
         fail_slot(slot, GRPC_FAILED_PRECONDITION, undo_error(slot->undo));
         return;
     }
-    buf_append_byte(out, '{');
+    struct json_writer json = json_begin_object(&out, JSON_ESCAPE_GO);
+    struct listing listing = {.json = &json};
     if (total > 0 && !undo_is_refused(slot->undo)) {
         slot->id =
             arena_printf(&slot->arena, "%016" PRIx64, env_random_u64(slot->owner->ui->options.env));
-        buf_printf(out, "\"plan\":\"%s\",", slot->id);
+        json_put_str(&json, "plan", slot->id);
     }
-    buf_printf(out, "\"refused\":%s,\"before_last_deletion\":\"%" PRId64 "\",",
-               undo_is_refused(slot->undo) ? "true" : "false", summary->before_last_deletion);
-    buf_printf(out, "\"revision\":\"%" PRId64 "\",\"counts\":{", summary->revision);
-    append_counts(&summary->planned, out);
-    buf_printf(out, ",\"unchanged\":%" PRIu64 ",\"skipped\":%" PRIu64 "},\"changes\":[",
-               summary->unchanged, summary->skipped);
+    json_put_bool(&json, "refused", undo_is_refused(slot->undo));
+    json_put_quoted_i64(&json, "before_last_deletion", summary->before_last_deletion);
+    json_put_quoted_i64(&json, "revision", summary->revision);
+    json_open_object(&json, "counts");
+    append_counts(&summary->planned, &json);
+    json_put_u64(&json, "unchanged", summary->unchanged);
+    json_put_u64(&json, "skipped", summary->skipped);
+    json_close(&json);
+    json_open_array(&json, "changes");
     if (undo_visit(slot->undo, list_change, &listing, &why) != ERR_OK) {
-        buf_fini(out);
+        buf_fini(&out);
         fail_slot(slot, GRPC_INTERNAL, why.text);
         return;
     }
-    buf_printf(out, "],\"more\":%" PRIu64, total - listing.count);
-    respond(slot, out);
+    json_close(&json);
+    json_put_u64(&json, "more", total - listing.count);
+    respond(slot, &json);
     if (slot->id == NULL) {
         release_slot(slot);
     }
@@ -394,16 +401,18 @@ static void ui_undo_on_applied(void *ctx)
     const struct undo_outcome *outcome = undo_outcome(slot->undo);
     const char *error = undo_error(slot->undo);
     struct buf out = {0};
-    buf_printf(&out, "{\"complete\":%s,\"applied\":{", error == NULL ? "true" : "false");
-    append_counts(&outcome->applied, &out);
-    buf_printf(&out, "},\"unknown\":%" PRIu64 ",\"not_applied\":%" PRIu64, outcome->unknown,
-               outcome->pending);
+    struct json_writer json = json_begin_object(&out, JSON_ESCAPE_GO);
+    json_put_bool(&json, "complete", error == NULL);
+    json_open_object(&json, "applied");
+    append_counts(&outcome->applied, &json);
+    json_close(&json);
+    json_put_u64(&json, "unknown", outcome->unknown);
+    json_put_u64(&json, "not_applied", outcome->pending);
     if (error != NULL) {
-        buf_printf(&out, ",\"too_large\":%" PRIu64, outcome->too_large);
-        buf_append_str(&out, ",\"error\":");
-        json_append_string(&out, slice_str(error));
+        json_put_u64(&json, "too_large", outcome->too_large);
+        json_put_str(&json, "error", error);
     }
-    respond(slot, &out);
+    respond(slot, &json);
     release_slot(slot);
 }
 

@@ -7,10 +7,9 @@
 
 #include "base/digest.h"
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 #include "codec/json/jwt.h"
 #include "env/posix/posix_files.h"
-
-#include <inttypes.h>
 
 #define TTL_DEFAULT_NS (300 * (int64_t)NS_PER_SEC)
 
@@ -262,10 +261,11 @@ FALLIBLE signed_tokens_issue(const struct signed_tokens *tokens, struct slice us
                              uint64_t revision, int64_t now_ns, struct buf *out)
 {
     struct buf claims = {0};
-    buf_printf(&claims, "{\"exp\":%" PRId64 ",\"revision\":%" PRIu64 ",\"username\":",
-               (now_ns + tokens->ttl_ns) / (int64_t)NS_PER_SEC, revision);
-    json_append_string(&claims, user);
-    buf_append_byte(&claims, '}');
+    struct json_writer json = json_begin_object(&claims, JSON_ESCAPE_GO);
+    json_put_i64(&json, "exp", (now_ns + tokens->ttl_ns) / (int64_t)NS_PER_SEC);
+    json_put_u64(&json, "revision", revision);
+    json_put_text(&json, "username", user);
+    json_end(&json);
     enum err err = jwt_sign(tokens->key, buf_slice(&claims), out);
     buf_fini(&claims);
     return err;

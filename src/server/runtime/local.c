@@ -1,6 +1,7 @@
 /* What this member answers from its own state: ranges, hashes, status, members, alarms. */
 #include "server/runtime/runtime.h"
 
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 #include "server/background/integrity/integrity.h"
@@ -279,20 +280,28 @@ void server_raft_status_json(const struct server *server, struct buf *out)
     struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
-    buf_printf(out,
-               "{\"id\":\"%llx\",\"term\":%llu,\"vote\":\"%llx\",\"commit\":%llu,\"lead\":\"%llx\","
-               "\"raftState\":\"%s\",\"applied\":%llu,\"progress\":{",
-               (unsigned long long)status.id, (unsigned long long)status.hard_state.term,
-               (unsigned long long)status.hard_state.vote,
-               (unsigned long long)status.hard_state.commit, (unsigned long long)status.lead,
-               raft_state_name(status.state), (unsigned long long)status.applied);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_id(&json, "id", status.id);
+    json_put_u64(&json, "term", status.hard_state.term);
+    json_put_id(&json, "vote", status.hard_state.vote);
+    json_put_u64(&json, "commit", status.hard_state.commit);
+    json_put_id(&json, "lead", status.lead);
+    json_put_str(&json, "raftState", raft_state_name(status.state));
+    json_put_u64(&json, "applied", status.applied);
+    json_open_object(&json, "progress");
     static const char *const states[] = {"StateProbe", "StateReplicate", "StateSnapshot"};
     for (size_t i = 0; server->is_leader && i < raft_peer_count(raft); i++) {
         struct raft_peer_status peer;
         raft_peer(raft, i, &peer);
-        buf_printf(out, "%s\"%llx\":{\"match\":%llu,\"next\":%llu,\"state\":\"%s\"}",
-                   i == 0 ? "" : ",", (unsigned long long)peer.id, (unsigned long long)peer.match,
-                   (unsigned long long)peer.next, states[peer.state]);
+        char id[17];
+        snprintf(id, sizeof(id), "%llx", (unsigned long long)peer.id);
+        json_open_object(&json, id);
+        json_put_u64(&json, "match", peer.match);
+        json_put_u64(&json, "next", peer.next);
+        json_put_str(&json, "state", states[peer.state]);
+        json_close(&json);
     }
-    buf_printf(out, "},\"leadtransferee\":\"%llx\"}", (unsigned long long)status.lead_transferee);
+    json_close(&json);
+    json_put_id(&json, "leadtransferee", status.lead_transferee);
+    json_end(&json);
 }

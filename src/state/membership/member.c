@@ -2,9 +2,8 @@
 #include "state/membership/member.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
-
-#include <inttypes.h>
 
 struct member_set {
     uint64_t cluster_id;
@@ -270,63 +269,42 @@ void member_set_check(const struct member_set *set)
     }
 }
 
-/* Go: a JSON array of strings; null when the slice is nil, which a decoder takes as empty. */
-static void urls_encode(const struct member_urls *list, struct buf *out)
+static void raft_attributes_fields(const struct member *member, struct json_writer *json)
 {
-    buf_append_byte(out, '[');
-    for (size_t i = 0; i < list->count; i++) {
-        if (i > 0) {
-            buf_append_byte(out, ',');
-        }
-        json_append_string(out, slice_str(list->urls[i]));
-    }
-    buf_append_byte(out, ']');
+    json_put_strs(json, "peerURLs", member->peer_urls.urls, member->peer_urls.count);
+    json_opt_bool(json, "isLearner", member->is_learner);
 }
 
-static void raft_attributes_fields(const struct member *member, struct buf *out)
+/* name and clientURLs are omitted when empty, as their Go tags say. */
+static void attributes_fields(const struct member *member, struct json_writer *json)
 {
-    buf_append_str(out, "\"peerURLs\":");
-    urls_encode(&member->peer_urls, out);
-    if (member->is_learner) {
-        buf_append_str(out, ",\"isLearner\":true");
-    }
-}
-
-/* name and clientURLs are omitted when empty, as their Go tags say; `comma` puts one in front of
- * the first that is there. */
-static void attributes_fields(const struct member *member, bool comma, struct buf *out)
-{
-    if (member->name[0] != '\0') {
-        buf_append_str(out, comma ? ",\"name\":" : "\"name\":");
-        json_append_string(out, slice_str(member->name));
-        comma = true;
-    }
+    json_opt_text(json, "name", slice_str(member->name));
     if (member->client_urls.count > 0) {
-        buf_append_str(out, comma ? ",\"clientURLs\":" : "\"clientURLs\":");
-        urls_encode(&member->client_urls, out);
+        json_put_strs(json, "clientURLs", member->client_urls.urls, member->client_urls.count);
     }
 }
 
 void member_encode_row(const struct member *member, struct buf *out)
 {
-    buf_printf(out, "{\"id\":%" PRIu64 ",", member->id);
-    raft_attributes_fields(member, out);
-    attributes_fields(member, true, out);
-    buf_append_byte(out, '}');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_u64(&json, "id", member->id);
+    raft_attributes_fields(member, &json);
+    attributes_fields(member, &json);
+    json_end(&json);
 }
 
 void member_encode_raft_attributes(const struct member *member, struct buf *out)
 {
-    buf_append_byte(out, '{');
-    raft_attributes_fields(member, out);
-    buf_append_byte(out, '}');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    raft_attributes_fields(member, &json);
+    json_end(&json);
 }
 
 void member_encode_attributes(const struct member *member, struct buf *out)
 {
-    buf_append_byte(out, '{');
-    attributes_fields(member, false, out);
-    buf_append_byte(out, '}');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    attributes_fields(member, &json);
+    json_end(&json);
 }
 
 static FALLIBLE text_decode(const struct json *json, char **out)
@@ -390,7 +368,11 @@ FALLIBLE member_decode_row(struct slice text, struct member *out, struct errbuf 
 
 void member_encode_promotion(member_id id, struct buf *out)
 {
-    buf_printf(out, "{\"id\":%" PRIu64 ",\"peerURLs\":null,\"isPromote\":true}", id);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_u64(&json, "id", id);
+    json_put_null(&json, "peerURLs");
+    json_put_bool(&json, "isPromote", true);
+    json_end(&json);
 }
 
 static bool decode_flag(struct slice text, const char *name)
@@ -411,9 +393,11 @@ bool member_decode_promotes(struct slice text)
 
 void member_encode_exempt_addition(const struct member *member, struct buf *out)
 {
-    buf_printf(out, "{\"id\":%" PRIu64 ",", member->id);
-    raft_attributes_fields(member, out);
-    buf_append_str(out, ",\"exemptsReplicas\":true}");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_u64(&json, "id", member->id);
+    raft_attributes_fields(member, &json);
+    json_put_bool(&json, "exemptsReplicas", true);
+    json_end(&json);
 }
 
 bool member_decode_exempts_replicas(struct slice text)
@@ -423,10 +407,9 @@ bool member_decode_exempts_replicas(struct slice text)
 
 void member_append_learner_limit(int64_t limit, struct buf *context)
 {
-    ASSERT(context->len > 2);
-    ASSERT(context->data[context->len - 1] == '}');
-    context->len--;
-    buf_printf(context, ",\"maxLearners\":%" PRId64 "}", limit < 0 ? 0 : limit);
+    struct json_writer json = json_reopen_object(context, JSON_ESCAPE_GO);
+    json_put_i64(&json, "maxLearners", limit < 0 ? 0 : limit);
+    json_end(&json);
 }
 
 bool member_decode_learner_limit(struct slice text, uint64_t *out)

@@ -12,9 +12,8 @@
 #include "state/v2store/v2store_priv.h"
 
 #include "base/text/gotime.h"
-#include "codec/json/json.h"
+#include "base/text/json_writer.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 struct child {
@@ -42,23 +41,26 @@ static struct slice path_of(const struct v2_image *image)
 static void write_document_node(const struct v2_image *image, const struct v2_row *row,
                                 struct buf *out)
 {
-    buf_append_str(out, "{\"Path\":");
-    json_append_string(out, path_of(image));
-    buf_printf(out, ",\"CreatedIndex\":%" PRIu64 ",\"ModifiedIndex\":%" PRIu64, row->created,
-               row->modified);
-    buf_append_str(out, ",\"ExpireTime\":\"");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_text(&json, "Path", path_of(image));
+    json_put_u64(&json, "CreatedIndex", row->created);
+    json_put_u64(&json, "ModifiedIndex", row->modified);
     if (row->expires_at == V2_PERMANENT) {
-        buf_append_str(out, "0001-01-01T00:00:00Z");
+        json_put_str(&json, "ExpireTime", "0001-01-01T00:00:00Z");
     } else {
-        go_format_time(row->expires_at, out);
+        json_put_formatted(&json, "ExpireTime", go_format_time, row->expires_at);
     }
-    buf_append_str(out, "\",\"Value\":");
-    json_append_string(out, row->is_dir ? SLICE_EMPTY : v2_value__slice(row->value));
-    buf_append_str(out, row->is_dir ? ",\"Children\":{" : ",\"Children\":null}");
+    json_put_text(&json, "Value", row->is_dir ? SLICE_EMPTY : v2_value__slice(row->value));
+    if (row->is_dir) {
+        json_open_object(&json, "Children");
+    } else {
+        json_put_null(&json, "Children");
+        json_end(&json);
+    }
 }
 
 static void write_response_head(const struct v2_image *image, const struct v2_row *row,
-                                struct buf *out)
+                                struct json_writer *json)
 {
     struct v2_view view = {
         .value = row->is_dir ? SLICE_EMPTY : v2_value__slice(row->value),
@@ -67,13 +69,14 @@ static void write_response_head(const struct v2_image *image, const struct v2_ro
         .expires_at = row->expires_at,
         .ttl = v2_ttl(row->expires_at, image->now),
     };
-    v2_view__write_head(out, v2_trim_prefix(path_of(image), image->prefix), &view);
+    v2_view__write_head(json, v2_trim_prefix(path_of(image), image->prefix), &view);
 }
 
-static void write_response_tail(const struct v2_row *row, struct buf *out)
+static void write_response_tail(const struct v2_row *row, struct json_writer *json)
 {
     struct v2_view view = {.modified = row->modified, .created = row->created};
-    v2_view__write_tail(out, &view);
+    v2_view__write_tail(json, &view);
+    json_end(json);
 }
 
 /* ---- the tree -------------------------------------------------------------------------------- */
@@ -110,24 +113,35 @@ static void write_row(struct v2_image *image, const struct v2_row *row, struct b
         }
         return;
     }
-    write_response_head(image, row, out);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    write_response_head(image, row, &json);
     if (row->child_count > 0) {
-        buf_append_str(out, ",\"nodes\":[");
+        json_open_array(&json, "nodes");
         push_dir(image, row);
     } else {
-        write_response_tail(row, out);
+        write_response_tail(row, &json);
     }
+}
+
+/* A tree can be deeper than one writer nests, so each step continues the innermost list of children. */
+static struct json_writer children_writer(const struct v2_image *image,
+                                          const struct v2_open_dir *level, struct buf *out)
+{
+    return image->is_document ? json_continue_object(out, JSON_ESCAPE_GO, level->next > 0)
+                              : json_continue_array(out, JSON_ESCAPE_GO, level->next > 0);
 }
 
 /* Closes the JSON of the innermost directory, and pops it. */
 static void pop_dir(struct v2_image *image, struct buf *out)
 {
     struct v2_open_dir *level = &image->levels[--image->depth];
+    struct json_writer children = children_writer(image, level, out);
+    struct json_writer dir = json_continue_object(out, JSON_ESCAPE_GO, true);
+    json_end(&children);
     if (image->is_document) {
-        buf_append_str(out, "}}");
+        json_end(&dir);
     } else {
-        buf_append_byte(out, ']');
-        write_response_tail(level->dir, out);
+        write_response_tail(level->dir, &dir);
     }
     mem_free(level->children);
 }
@@ -141,44 +155,50 @@ static void write_next(struct v2_image *image, struct buf *out)
         pop_dir(image, out);
         return;
     }
+    struct json_writer json = children_writer(image, level, out);
     const struct child *child = &level->children[level->next++];
-    buf_append_str(out, level->next == 1 ? "" : ",");
     if (image->is_document) {
-        json_append_string(out, child->name);
-        buf_append_byte(out, ':');
+        json_put_name(&json, child->name);
     }
     buf_append_byte(&image->path, '/');
     buf_append_slice(&image->path, child->name);
-    write_row(image, child->row, out);
+    write_row(image, child->row, json_slot(&json, nullptr));
 }
 
 /* ---- the rest of a document ------------------------------------------------------------------ */
 
 static void write_history(const struct v2_history *history, struct buf *out)
 {
-    buf_append_str(out, "{\"Queue\":{\"Events\":[");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_open_object(&json, "Queue");
+    json_open_array(&json, "Events");
     for (size_t i = 0; i < V2_HISTORY; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
         if (history->events[i] == NULL) {
-            buf_append_str(out, "null");
+            json_put_null(&json, nullptr);
         } else {
-            v2_event__save(history->events[i], out);
+            v2_event__save(history->events[i], json_slot(&json, nullptr));
         }
     }
-    buf_printf(out, "],\"Size\":%zu,\"Front\":%zu,\"Back\":%zu,\"Capacity\":%d}", history->count,
-               history->first, (history->first + history->count) % V2_HISTORY, V2_HISTORY);
-    buf_printf(out, ",\"StartIndex\":%" PRIu64 ",\"LastIndex\":%" PRIu64 "}", history->start_index,
-               history->last_index);
+    json_close(&json);
+    json_put_u64(&json, "Size", history->count);
+    json_put_u64(&json, "Front", history->first);
+    json_put_u64(&json, "Back", (history->first + history->count) % V2_HISTORY);
+    json_put_u64(&json, "Capacity", V2_HISTORY);
+    json_close(&json);
+    json_put_u64(&json, "StartIndex", history->start_index);
+    json_put_u64(&json, "LastIndex", history->last_index);
+    json_end(&json);
 }
 
 /* Writes the fields of a document that follow "Root". */
-static void write_document_tail(const struct v2_image *image, struct buf *out)
+static void write_document_tail(const struct v2_image *image, struct json_writer *json)
 {
-    buf_append_str(out, ",\"WatcherHub\":{\"EventHistory\":");
-    write_history(image->history, out);
-    buf_printf(out, "},\"CurrentIndex\":%" PRIu64 ",\"Stats\":", image->index);
-    buf_append_slice(out, buf_slice(&image->stats));
-    buf_append_str(out, ",\"CurrentVersion\":2}");
+    json_open_object(json, "WatcherHub");
+    write_history(image->history, json_slot(json, "EventHistory"));
+    json_close(json);
+    json_put_u64(json, "CurrentIndex", image->index);
+    buf_append_slice(json_slot(json, "Stats"), buf_slice(&image->stats));
+    json_put_u64(json, "CurrentVersion", 2);
 }
 
 /* ---- pieces ---------------------------------------------------------------------------------- */
@@ -189,8 +209,11 @@ bool v2_image_write(struct v2_image *image, size_t len, struct buf *out)
     ASSERT(image->is_complete);
     if (!image->has_begun) {
         image->has_begun = true;
-        buf_append_str(out, image->is_document ? "{\"Root\":" : "{\"action\":\"get\",\"node\":");
-        write_row(image, &image->rows[0], out);
+        struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+        if (!image->is_document) {
+            json_put_str(&json, "action", "get");
+        }
+        write_row(image, &image->rows[0], json_slot(&json, image->is_document ? "Root" : "node"));
     }
     while (image->depth > 0) {
         if (out->len - before >= len) {
@@ -198,11 +221,11 @@ bool v2_image_write(struct v2_image *image, size_t len, struct buf *out)
         }
         write_next(image, out);
     }
+    struct json_writer json = json_continue_object(out, JSON_ESCAPE_GO, true);
     if (image->is_document) {
-        write_document_tail(image, out);
-    } else {
-        buf_append_byte(out, '}');
+        write_document_tail(image, &json);
     }
+    json_end(&json);
     return true;
 }
 

@@ -2,6 +2,7 @@
 #ifndef STATE_V2STORE_PRIV_H
 #define STATE_V2STORE_PRIV_H
 
+#include "base/text/json_writer.h"
 #include "state/v2store/v2store.h"
 
 #include "base/linmap.h"
@@ -208,9 +209,9 @@ void v2_hub__notify_removed(struct v2store *store, struct v2_event *event,
                             const struct v2_node *top);
 
 /* v2store_text.c */
-/* The head is {"key":…,"value":… and the tail "modifiedIndex":…}. A directory's nodes go in between. */
-void v2_view__write_head(struct buf *out, struct slice key, const struct v2_view *view);
-void v2_view__write_tail(struct buf *out, const struct v2_view *view);
+/* The fields of a node that precede and that follow the `nodes` of a directory. */
+void v2_view__write_head(struct json_writer *json, struct slice key, const struct v2_view *view);
+void v2_view__write_tail(struct json_writer *json, const struct v2_view *view);
 /* Returns `text` without `prefix`, if it has it. */
 struct slice v2_trim_prefix(struct slice text, struct slice prefix);
 /* Writes an event as a document has it. */

@@ -2,18 +2,7 @@
 #include "state/v2store/v2store_priv.h"
 
 #include "base/text/gotime.h"
-#include "codec/json/json.h"
-
-#include <inttypes.h>
-
-/* Appends "name":value. */
-static void write_number(struct buf *out, const char *name, uint64_t value)
-{
-    buf_append_byte(out, '"');
-    buf_append_str(out, name);
-    buf_append_str(out, "\":");
-    buf_append_u64(out, value);
-}
+#include "base/text/json_writer.h"
 
 /* ---- errors ---------------------------------------------------------------------------------- */
 
@@ -70,15 +59,12 @@ struct slice v2_trim_prefix(struct slice text, struct slice prefix)
 void v2_outcome_write_error(const struct v2_outcome *outcome, struct slice prefix, struct buf *out)
 {
     struct slice cause = v2_trim_prefix(buf_slice(&outcome->cause), prefix);
-    buf_printf(out, "{\"errorCode\":%d,\"message\":\"%s\"", (int)outcome->error,
-               v2_error_text(outcome->error));
-    if (cause.len > 0) {
-        buf_append_str(out, ",\"cause\":");
-        json_append_string(out, cause);
-    }
-    buf_append_byte(out, ',');
-    write_number(out, "index", outcome->index);
-    buf_append_byte(out, '}');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_i64(&json, "errorCode", outcome->error);
+    json_put_str(&json, "message", v2_error_text(outcome->error));
+    json_opt_text(&json, "cause", cause);
+    json_put_u64(&json, "index", outcome->index);
+    json_end(&json);
 }
 
 /* ---- nodes and events, as clients know them -------------------------------------------------- */
@@ -98,82 +84,58 @@ const char *v2_action_name(enum v2_action action)
     return names[action];
 }
 
-/* The comma before all but the first field of an object. */
-static void write_comma(struct buf *out)
-{
-    if (out->data[out->len - 1] != '{') {
-        buf_append_byte(out, ',');
-    }
-}
-
 /* Zero and empty fields are omitted, except for the value of a file. */
-void v2_view__write_head(struct buf *out, struct slice key, const struct v2_view *view)
+void v2_view__write_head(struct json_writer *json, struct slice key, const struct v2_view *view)
 {
-    buf_append_byte(out, '{');
-    if (key.len > 0) {
-        buf_append_str(out, "\"key\":");
-        json_append_string(out, key);
-    }
+    json_opt_text(json, "key", key);
     if (view->has_value) {
-        write_comma(out);
-        buf_append_str(out, "\"value\":");
-        json_append_string(out, view->value);
+        json_put_text(json, "value", view->value);
     }
-    if (view->is_dir) {
-        write_comma(out);
-        buf_append_str(out, "\"dir\":true");
-    }
+    json_opt_bool(json, "dir", view->is_dir);
     if (view->expires_at != V2_PERMANENT) {
-        write_comma(out);
-        buf_append_str(out, "\"expiration\":\"");
-        go_format_time(view->expires_at, out);
-        buf_append_byte(out, '"');
+        json_put_formatted(json, "expiration", go_format_time, view->expires_at);
     }
-    if (view->ttl != 0) {
-        write_comma(out);
-        buf_printf(out, "\"ttl\":%" PRId64, view->ttl);
-    }
+    json_opt_i64(json, "ttl", view->ttl);
 }
 
-void v2_view__write_tail(struct buf *out, const struct v2_view *view)
+void v2_view__write_tail(struct json_writer *json, const struct v2_view *view)
 {
-    if (view->modified != 0) {
-        write_comma(out);
-        write_number(out, "modifiedIndex", view->modified);
-    }
-    if (view->created != 0) {
-        write_comma(out);
-        write_number(out, "createdIndex", view->created);
-    }
-    buf_append_byte(out, '}');
+    json_opt_u64(json, "modifiedIndex", view->modified);
+    json_opt_u64(json, "createdIndex", view->created);
+}
+
+static void write_node(struct json_writer *json, const char *name, struct slice key,
+                       const struct v2_view *view)
+{
+    json_open_object(json, name);
+    v2_view__write_head(json, key, view);
+    v2_view__write_tail(json, view);
+    json_close(json);
 }
 
 /* Writes an event without its closing brace. */
-static void write_event(const struct v2_event *event, struct slice prefix, struct buf *out)
+static void write_event(const struct v2_event *event, struct slice prefix, bool is_saved,
+                        struct buf *out)
 {
     struct slice key = v2_trim_prefix(event->key, prefix);
-    buf_append_str(out, "{\"action\":\"");
-    buf_append_str(out, v2_action_name(event->action));
-    buf_append_str(out, "\",\"node\":");
-    v2_view__write_head(out, key, &event->node);
-    v2_view__write_tail(out, &event->node);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_str(&json, "action", v2_action_name(event->action));
+    write_node(&json, "node", key, &event->node);
     if (event->has_prev) {
-        buf_append_str(out, ",\"prevNode\":");
-        v2_view__write_head(out, key, &event->prev);
-        v2_view__write_tail(out, &event->prev);
+        write_node(&json, "prevNode", key, &event->prev);
     }
+    json_opt_bool(&json, "refresh", is_saved && event->is_refresh);
+    json_end(&json);
 }
 
 void v2_event_write(const struct v2_event *event, struct slice prefix, struct buf *out)
 {
-    write_event(event, prefix, out);
-    buf_append_byte(out, '}');
+    write_event(event, prefix, false, out);
 }
 
 void v2_event__save(const struct v2_event *event, struct buf *out)
 {
-    write_event(event, SLICE_EMPTY, out);
-    buf_append_str(out, event->is_refresh ? ",\"refresh\":true}" : "}");
+    write_event(event, SLICE_EMPTY, true, out);
 }
 
 /* ---- statistics ------------------------------------------------------------------------------ */
@@ -206,17 +168,14 @@ const char *v2_stat__name(size_t at)
 
 void v2store_write_stats(const struct v2store *store, struct buf *out)
 {
-    buf_append_byte(out, '{');
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
     for (size_t i = 0; i < V2_STAT_COUNT; i++) {
         for (size_t fails = 0; fails < 2; fails++) {
             enum v2_stat stat = v2_stat__order[i];
-            write_comma(out);
-            write_number(out, v2_stat__name(2 * stat + fails), store->stats[stat][fails]);
+            json_put_u64(&json, v2_stat__name(2 * stat + fails), store->stats[stat][fails]);
         }
     }
-    buf_append_byte(out, ',');
-    write_number(out, "expireCount", store->expired);
-    buf_append_byte(out, ',');
-    write_number(out, "watchers", store->hub.count);
-    buf_append_byte(out, '}');
+    json_put_u64(&json, "expireCount", store->expired);
+    json_put_u64(&json, "watchers", store->hub.count);
+    json_end(&json);
 }

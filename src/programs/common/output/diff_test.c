@@ -93,7 +93,8 @@ TEST(readable, no_function_prints_a_character_that_rearranges_a_terminal)
             struct slice text = slice_of(bytes, utf8_encode(rune, bytes));
             readable_line(text, SIZE_MAX, &out);
             readable_text(text, &out);
-            readable_member("name", text, &out);
+            struct json_writer json = json_continue_object(&out, JSON_ESCAPE_GO, false);
+            readable_member(&json, "name", text);
         }
     }
     for (size_t i = 0; i < out.len; i++) {

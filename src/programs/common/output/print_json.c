@@ -1,18 +1,18 @@
 /* The json format: one line as Go's encoding/json writes the response structs. */
 #include "programs/common/output/print_priv.h"
 
-#include "codec/json/json.h"
+#include "base/text/json_writer.h"
 #include "codec/json/pbjson.h"
 #include "programs/common/output/readable.h"
 
-void print__json(struct printer *p, const void *message)
+void print__json(const struct printer *p, const void *message, struct buf *out)
 {
-    pbjson_encode(message, p->is_json_hex ? PBJSON_HEX : PBJSON_GO, p->out);
+    pbjson_encode(message, p->is_json_hex ? PBJSON_HEX : PBJSON_GO, out);
 }
 
 void print__json_line(struct printer *p, const void *message)
 {
-    print__json(p, message);
+    print__json(p, message, p->out);
     buf_append_byte(p->out, '\n');
 }
 
@@ -21,36 +21,31 @@ static void show_put(struct printer *p, const Etcdserverpb__PutResponse *put)
     print__json_line(p, put);
 }
 
-static void number(struct printer *p, const char *name, int64_t value)
-{
-    if (value != 0) {
-        buf_printf(p->out, ",\"%s\":%lld", name, (long long)value);
-    }
-}
-
 /* The same fields in the same order, but for what readable_member() makes of bytes. */
 static void show_get_text(struct printer *p, const Etcdserverpb__RangeResponse *range)
 {
-    buf_append_str(p->out, "{\"header\":");
-    print__json(p, print__header(range->header));
-    for (size_t i = 0; i < range->n_kvs; i++) {
-        const Mvccpb__KeyValue *kv = range->kvs[i];
-        buf_append_str(p->out, i == 0 ? ",\"kvs\":[{" : ",{");
-        readable_member("key", pb_bytes(kv->key), p->out);
-        number(p, "create_revision", kv->create_revision);
-        number(p, "mod_revision", kv->mod_revision);
-        number(p, "version", kv->version);
-        if (kv->value.len > 0) {
-            buf_append_byte(p->out, ',');
-            readable_member("value", pb_bytes(kv->value), p->out);
+    struct json_writer json = json_begin_object(p->out, JSON_ESCAPE_GO);
+    print__json(p, print__header(range->header), json_slot(&json, "header"));
+    if (range->n_kvs > 0) {
+        json_open_array(&json, "kvs");
+        for (size_t i = 0; i < range->n_kvs; i++) {
+            const Mvccpb__KeyValue *kv = range->kvs[i];
+            json_open_object(&json, nullptr);
+            readable_member(&json, "key", pb_bytes(kv->key));
+            json_opt_i64(&json, "create_revision", kv->create_revision);
+            json_opt_i64(&json, "mod_revision", kv->mod_revision);
+            json_opt_i64(&json, "version", kv->version);
+            if (kv->value.len > 0) {
+                readable_member(&json, "value", pb_bytes(kv->value));
+            }
+            json_opt_i64(&json, "lease", kv->lease);
+            json_close(&json);
         }
-        number(p, "lease", kv->lease);
-        buf_append_byte(p->out, '}');
+        json_close(&json);
     }
-    buf_append_str(p->out, range->n_kvs > 0 ? "]" : "");
-    buf_append_str(p->out, range->more ? ",\"more\":true" : "");
-    number(p, "count", range->count);
-    buf_append_str(p->out, "}\n");
+    json_opt_bool(&json, "more", range->more);
+    json_opt_i64(&json, "count", range->count);
+    json_end_line(&json);
 }
 
 static void show_get(struct printer *p, const Etcdserverpb__RangeResponse *range)
@@ -84,28 +79,26 @@ static void show_lease_revoke(struct printer *p, int64_t,
     print__json_line(p, revoke);
 }
 
-static void show_string(struct printer *p, const char *text)
-{
-    json_append_string(p->out, slice_str(text));
-}
-
 /* clientv3's own struct, whose fields have no names for JSON. Its end without a server (no header)
  * has a nil slice of events. */
 static void show_watch(struct printer *p, const Etcdserverpb__WatchResponse *watch)
 {
-    buf_append_str(p->out, "{\"Header\":");
-    print__json(p, print__header(watch->header));
-    buf_append_str(p->out, ",\"Events\":");
-    for (size_t i = 0; i < watch->n_events; i++) {
-        buf_append_byte(p->out, i == 0 ? '[' : ',');
-        print__json(p, watch->events[i]);
+    struct json_writer json = json_begin_object(p->out, JSON_ESCAPE_GO);
+    print__json(p, print__header(watch->header), json_slot(&json, "Header"));
+    if (watch->n_events == 0 && watch->header == NULL) {
+        json_put_null(&json, "Events");
+    } else {
+        json_open_array(&json, "Events");
+        for (size_t i = 0; i < watch->n_events; i++) {
+            print__json(p, watch->events[i], json_slot(&json, nullptr));
+        }
+        json_close(&json);
     }
-    buf_append_str(p->out, watch->n_events > 0 ? "]" : watch->header == NULL ? "null" : "[]");
-    buf_printf(p->out, ",\"CompactRevision\":%lld,\"Canceled\":%s,\"Created\":%s,\"CancelReason\":",
-               (long long)watch->compact_revision, watch->canceled ? "true" : "false",
-               watch->created ? "true" : "false");
-    show_string(p, watch->cancel_reason);
-    buf_append_str(p->out, "}\n");
+    json_put_i64(&json, "CompactRevision", watch->compact_revision);
+    json_put_bool(&json, "Canceled", watch->canceled);
+    json_put_bool(&json, "Created", watch->created);
+    json_put_str(&json, "CancelReason", watch->cancel_reason);
+    json_end_line(&json);
 }
 
 /* Compatibility: --hex changes the JSON of the member commands and of no others. */
@@ -125,56 +118,64 @@ static void show_member_change(struct printer *p, const struct print_member_chan
     show_membership(p, change->answer);
 }
 
-/* A nil slice is null in Go. */
-static void end_list(struct printer *p, size_t count)
+/* Returns false after it has printed an empty list, which is null in Go. */
+static bool begin_list(struct printer *p, size_t count, struct json_writer *out)
 {
-    buf_append_str(p->out, count == 0 ? "null\n" : "]\n");
+    if (count == 0) {
+        buf_append_str(p->out, "null\n");
+        return false;
+    }
+    *out = json_begin_array(p->out, JSON_ESCAPE_GO);
+    return true;
 }
 
 static void show_health(struct printer *p, const struct print_health *list, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        buf_append_str(p->out, i == 0 ? "[" : ",");
-        buf_append_str(p->out, "{\"endpoint\":");
-        show_string(p, list[i].endpoint);
-        buf_printf(p->out, ",\"health\":%s,\"took\":\"", list[i].is_healthy ? "true" : "false");
-        print__took(&list[i], p->out);
-        buf_append_byte(p->out, '"');
-        if (list[i].error[0] != 0) {
-            buf_append_str(p->out, ",\"error\":");
-            show_string(p, list[i].error);
+    struct json_writer json;
+    if (begin_list(p, count, &json)) {
+        for (size_t i = 0; i < count; i++) {
+            json_open_object(&json, nullptr);
+            json_put_str(&json, "endpoint", list[i].endpoint);
+            json_put_bool(&json, "health", list[i].is_healthy);
+            print__took(&list[i], json_open_string(&json, "took"));
+            json_close_string(&json);
+            json_opt_text(&json, "error", slice_str(list[i].error));
+            json_close(&json);
         }
-        buf_append_byte(p->out, '}');
+        json_end_line(&json);
     }
-    end_list(p, count);
 }
 
 /* [{"Endpoint":"…","<name>":{…}},…] */
-static void endpoint_item(struct printer *p, size_t index, const char *endpoint, const char *name,
-                          const void *message)
+static void endpoint_item(struct printer *p, struct json_writer *json, const char *endpoint,
+                          const char *name, const void *message)
 {
-    buf_append_str(p->out, index == 0 ? "[" : ",");
-    buf_append_str(p->out, "{\"Endpoint\":");
-    show_string(p, endpoint);
-    buf_printf(p->out, ",\"%s\":", name);
-    print__json(p, message);
-    buf_append_byte(p->out, '}');
+    json_open_object(json, nullptr);
+    json_put_str(json, "Endpoint", endpoint);
+    print__json(p, message, json_slot(json, name));
+    json_close(json);
 }
 
 static void show_status(struct printer *p, const struct print_status *list, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        endpoint_item(p, i, list[i].endpoint, "Status", list[i].status);
+    struct json_writer json;
+    if (begin_list(p, count, &json)) {
+        for (size_t i = 0; i < count; i++) {
+            endpoint_item(p, &json, list[i].endpoint, "Status", list[i].status);
+        }
+        json_end_line(&json);
     }
-    end_list(p, count);
 }
 
 static void show_hashkv(struct printer *p, const struct print_hashkv *list, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        endpoint_item(p, i, list[i].endpoint, "HashKV", list[i].hashkv);
+    struct json_writer json;
+    if (begin_list(p, count, &json)) {
+        for (size_t i = 0; i < count; i++) {
+            endpoint_item(p, &json, list[i].endpoint, "HashKV", list[i].hashkv);
+        }
+        json_end_line(&json);
     }
-    end_list(p, count);
 }
 
 static void show_move_leader(struct printer *p, uint64_t, uint64_t,

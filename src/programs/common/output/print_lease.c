@@ -3,6 +3,7 @@
 
 #include "base/digest.h"
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 
 /* Go's %016x of a signed number. */
 void print__lease_id(int64_t id, struct buf *out)
@@ -146,77 +147,84 @@ void print__fields_leases(struct printer *p, const Etcdserverpb__LeaseLeasesResp
 
 /* ---- json: clientv3's own structs, in which the header's fields lie open ---------------- */
 
-static void json_number(struct printer *p, const char *name, unsigned long long number)
+/* With -w json-hex, the ID is a hexadecimal string. */
+static void json_id(const struct printer *p, struct json_writer *json, const char *name, int64_t id)
 {
-    if (number != 0) {
-        buf_printf(p->out, "\"%s\":%llu,", name, number);
+    if (p->is_json_hex) {
+        json_put_id(json, name, (uint64_t)id);
+    } else {
+        json_put_i64(json, name, id);
     }
 }
 
-/* With -w json-hex, the ID is a hexadecimal string. */
-static void json_id(struct printer *p, const char *name, int64_t id)
-{
-    buf_printf(p->out, p->is_json_hex ? "\"%s\":\"%llx\"" : "\"%s\":%lld", name, (long long)id);
-}
-
-static void json_begin(struct printer *p, const Etcdserverpb__ResponseHeader *maybe)
+static struct json_writer json_begin(struct printer *p, const Etcdserverpb__ResponseHeader *maybe)
 {
     const Etcdserverpb__ResponseHeader *header = print__header(maybe);
-    buf_append_byte(p->out, '{');
+    struct json_writer json = json_begin_object(p->out, JSON_ESCAPE_GO);
     if (p->is_json_hex) {
-        buf_printf(p->out, "\"cluster_id\":\"%llx\",\"member_id\":\"%llx\",",
-                   (unsigned long long)header->cluster_id, (unsigned long long)header->member_id);
+        json_put_id(&json, "cluster_id", header->cluster_id);
+        json_put_id(&json, "member_id", header->member_id);
     } else {
-        json_number(p, "cluster_id", header->cluster_id);
-        json_number(p, "member_id", header->member_id);
+        json_opt_u64(&json, "cluster_id", header->cluster_id);
+        json_opt_u64(&json, "member_id", header->member_id);
     }
-    json_number(p, "revision", (unsigned long long)header->revision);
-    json_number(p, "raft_term", header->raft_term);
+    json_opt_u64(&json, "revision", (uint64_t)header->revision);
+    json_opt_u64(&json, "raft_term", header->raft_term);
+    return json;
 }
 
 void print__json_lease_grant(struct printer *p, const Etcdserverpb__LeaseGrantResponse *grant)
 {
-    json_begin(p, grant->header);
-    json_id(p, "ID", grant->id);
-    buf_printf(p->out, ",\"TTL\":%lld,\"Error\":\"\"}\n", (long long)grant->ttl);
+    struct json_writer json = json_begin(p, grant->header);
+    json_id(p, &json, "ID", grant->id);
+    json_put_i64(&json, "TTL", grant->ttl);
+    json_put_str(&json, "Error", "");
+    json_end_line(&json);
 }
 
 void print__json_lease_kept(struct printer *p, const Etcdserverpb__LeaseKeepAliveResponse *kept)
 {
-    json_begin(p, kept->header);
-    json_id(p, "ID", kept->id);
-    buf_printf(p->out, ",\"TTL\":%lld}\n", (long long)kept->ttl);
+    struct json_writer json = json_begin(p, kept->header);
+    json_id(p, &json, "ID", kept->id);
+    json_put_i64(&json, "TTL", kept->ttl);
+    json_end_line(&json);
 }
 
 void print__json_lease_time(struct printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *time,
                             bool)
 {
-    json_begin(p, time->header);
-    json_id(p, "id", time->id);
-    buf_printf(p->out, ",\"ttl\":%lld,\"granted-ttl\":%lld,\"keys\":", (long long)time->ttl,
-               (long long)time->grantedttl);
-    for (size_t i = 0; i < time->n_keys; i++) {
-        buf_append_str(p->out, i == 0 ? "[\"" : ",\"");
-        if (p->is_json_hex) {
-            buf_append_hex(p->out, pb_bytes(time->keys[i]));
-        } else {
-            base64_encode(pb_bytes(time->keys[i]), p->out);
+    struct json_writer json = json_begin(p, time->header);
+    json_id(p, &json, "id", time->id);
+    json_put_i64(&json, "ttl", time->ttl);
+    json_put_i64(&json, "granted-ttl", time->grantedttl);
+    if (time->n_keys == 0) {
+        json_put_null(&json, "keys");
+    } else {
+        json_open_array(&json, "keys");
+        for (size_t i = 0; i < time->n_keys; i++) {
+            if (p->is_json_hex) {
+                buf_append_hex(json_open_string(&json, nullptr), pb_bytes(time->keys[i]));
+                json_close_string(&json);
+            } else {
+                json_put_base64(&json, nullptr, pb_bytes(time->keys[i]));
+            }
         }
-        buf_append_byte(p->out, '"');
+        json_close(&json);
     }
-    buf_append_str(p->out, time->n_keys == 0 ? "null}\n" : "]}\n");
+    json_end_line(&json);
 }
 
 void print__json_leases(struct printer *p, const Etcdserverpb__LeaseLeasesResponse *list)
 {
-    json_begin(p, list->header);
-    buf_append_str(p->out, "\"leases\":[");
+    struct json_writer json = json_begin(p, list->header);
+    json_open_array(&json, "leases");
     for (size_t i = 0; i < list->n_leases; i++) {
-        buf_append_str(p->out, i == 0 ? "{" : ",{");
-        json_id(p, "id", list->leases[i]->id);
-        buf_append_byte(p->out, '}');
+        json_open_object(&json, nullptr);
+        json_id(p, &json, "id", list->leases[i]->id);
+        json_close(&json);
     }
-    buf_append_str(p->out, "]}\n");
+    json_close(&json);
+    json_end_line(&json);
 }
 
 /* ---- protobuf: of clientv3's own structs only the header can be encoded ------------------ */

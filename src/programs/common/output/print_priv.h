@@ -47,7 +47,7 @@ const Etcdserverpb__ResponseHeader *print__header(const Etcdserverpb__ResponseHe
 /* Appends each byte as \x and two digits. */
 void print__hex(struct slice bytes, struct buf *out);
 /* As a value of JSON, in hexadecimal with -w json-hex; the second one ends the line. Appends. */
-void print__json(struct printer *p, const void *message);
+void print__json(const struct printer *p, const void *message, struct buf *out);
 void print__json_line(struct printer *p, const void *message);
 /* A lease ID with 16 hexadecimal digits. Appends. */
 void print__lease_id(int64_t id, struct buf *out);

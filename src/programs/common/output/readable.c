@@ -2,8 +2,8 @@
 
 #include "base/digest.h"
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 #include "base/text/utf8.h"
-#include "codec/json/pbjson.h"
 #include "programs/common/output/width.h"
 #include "programs/decode/decode.h"
 
@@ -91,19 +91,16 @@ void readable_text(struct slice bytes, struct buf *out)
     append_escaped(bytes, false, out);
 }
 
-void readable_member(const char *name, struct slice bytes, struct buf *out)
+void readable_member(struct json_writer *json, const char *name, struct slice bytes)
 {
+    struct buf text = {0};
     if (readable_is_text(bytes)) {
-        struct buf quoted = {0};
-        pbjson_append_string(&quoted, bytes);
-        buf_append_byte(out, '"');
-        buf_append_str(out, name);
-        buf_append_str(out, "\":");
-        append_escaped(buf_slice(&quoted), true, out);
-        buf_fini(&quoted);
+        json_quote(&text, bytes, JSON_ESCAPE_PROTO);
+        append_escaped(buf_slice(&text), true, json_slot(json, name));
     } else {
-        buf_printf(out, "\"%s_base64\":\"", name);
-        base64_encode(bytes, out);
-        buf_append_byte(out, '"');
+        buf_append_str(&text, name);
+        buf_append_str(&text, "_base64");
+        json_put_base64(json, buf_cstr(&text), bytes);
     }
+    buf_fini(&text);
 }

@@ -8,6 +8,7 @@
 #define CTL_OUTPUT_READABLE_H
 
 #include "base/bytes.h"
+#include "base/text/json_writer.h"
 
 /* Returns true for UTF-8 without C0 or C1 controls other than tab, LF and CR. That does not make it
  * safe to print: it may have CR or bidirectional controls. */
@@ -23,7 +24,7 @@ void readable_line(struct slice bytes, size_t columns, struct buf *out);
  * escapes such as \r, \x1b and \u202e. */
 void readable_text(struct slice bytes, struct buf *out);
 
-/* Appends a member of a JSON object: "name":"text", or "name_base64":"…" unless readable_is_text(). */
-void readable_member(const char *name, struct slice bytes, struct buf *out);
+/* Adds a field to a JSON object: "name":"text", or "name_base64":"…" unless readable_is_text(). */
+void readable_member(struct json_writer *json, const char *name, struct slice bytes);
 
 #endif

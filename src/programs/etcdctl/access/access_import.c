@@ -8,8 +8,8 @@
  *   3. verify_cluster_matches() plans again, and expects no steps. */
 #include "programs/etcdctl/access/access_cluster.h"
 
+#include "base/text/json_writer.h"
 #include "base/version.h"
-#include "codec/json/json.h"
 #include "codec/proto/pb.h"
 #include "programs/common/outcome.h"
 #include "programs/common/output/readable.h"
@@ -103,9 +103,12 @@ static void report_step(struct access_import *import, const struct access_step *
     enum action action = describe_step(step, &text);
     import->reported[action]++;
     if (outcome_is_json(import->ctl)) {
-        buf_printf(&import->changes_json, ",{\"action\":\"%s\",\"item\":", actions[action]);
-        json_append_string(&import->changes_json, buf_slice(&text));
-        buf_append_byte(&import->changes_json, '}');
+        struct json_writer json = json_continue_array(&import->changes_json, JSON_ESCAPE_GO,
+                                                      import->changes_json.len > 0);
+        json_open_object(&json, nullptr);
+        json_put_str(&json, "action", actions[action]);
+        json_put_text(&json, "item", buf_slice(&text));
+        json_close(&json);
     } else {
         buf_printf(&import->ctl->out, "%c %s\n",
                    step->op == OP_NARROW_PERMISSION ? '~' : "+~-"[action], buf_cstr(&text));
@@ -118,17 +121,11 @@ static void report_counts(const struct access_import *import)
 {
     struct ctl *ctl = import->ctl;
     const uint64_t *counts = import->reported;
-    struct slice changes_json = buf_slice(&import->changes_json);
     outcome_count(ctl, "created", counts[ACTION_CREATE]);
     outcome_count(ctl, "updated", counts[ACTION_UPDATE]);
     outcome_count(ctl, "deleted", counts[ACTION_DELETE]);
-    if (import->is_dry_run) {
-        buf_append_str(outcome_field(ctl, "dry_run"), "true");
-    }
-    struct buf *out = outcome_field(ctl, "changes");
-    buf_append_byte(out, '[');
-    buf_append_slice(out, slice_skip(changes_json, changes_json.len > 0));
-    buf_append_byte(out, ']');
+    json_opt_bool(outcome_json(ctl), "dry_run", import->is_dry_run);
+    outcome_list_changes(ctl, buf_slice(&import->changes_json));
     if (!outcome_is_json(ctl)) {
         buf_printf(&ctl->out, "%" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted%s\n",
                    counts[ACTION_CREATE], counts[ACTION_UPDATE], counts[ACTION_DELETE],

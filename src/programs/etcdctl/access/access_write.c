@@ -2,7 +2,7 @@
 #include "programs/etcdctl/access/access.h"
 
 #include "base/digest.h"
-#include "codec/json/pbjson.h"
+#include "base/text/json_writer.h"
 #include "programs/common/input/records.h"
 #include "programs/common/output/readable.h"
 
@@ -13,7 +13,7 @@ static void write_scalar(const char *label, struct slice bytes, struct buf *out)
 {
     buf_append_str(out, label);
     if (readable_is_yaml_text(bytes)) {
-        pbjson_append_string(out, bytes);
+        json_quote(out, bytes, JSON_ESCAPE_PROTO);
     } else {
         buf_append_str(out, "!!binary \"");
         base64_encode(bytes, out);

@@ -8,6 +8,7 @@
 #include "backup/latest.h"
 #include "backup/status.h"
 #include "backup/thinning.h"
+#include "base/text/json_writer.h"
 #include "cli/humanize.h"
 #include "programs/backup_service/backup_service.h"
 #include "programs/common/ctl.h"
@@ -92,38 +93,41 @@ static bool find_gap(struct backup_dir *backup_dir, const struct backup_span *sp
 
 /* ---- list ------------------------------------------------------------------------------------ */
 
-static void json_revision_time(const char *name, int64_t revision, int64_t ms, struct buf *out)
+static void json_revision_time(const char *name, int64_t revision, int64_t ms,
+                               struct json_writer *json)
 {
-    buf_printf(out, "\"%s\":{\"revision\":%" PRId64 ",\"time\":\"", name, revision);
-    time_text_print_utc(ms, out);
-    buf_append_str(out, "\"}");
+    json_open_object(json, name);
+    json_put_i64(json, "revision", revision);
+    json_put_formatted(json, "time", time_text_print_utc, ms);
+    json_close(json);
 }
 
 static void json_span(struct backup_dir *backup_dir, const struct backup_span *span,
-                      struct buf *out)
+                      struct json_writer *json)
 {
     int64_t first = 0;
     int64_t last = 0;
-    const char *separator = "";
     char id[BACKUP_TIMELINE_LEN + 1];
-    buf_printf(out, "{\"timeline\":\"%s\",", backup_timeline_text(backup_dir->folder.timeline, id));
-    json_revision_time("from", span->first->last, span->first->ms, out);
-    buf_append_byte(out, ',');
-    json_revision_time("to", span->last, span->last_ms, out);
-    buf_printf(out, ",\"bytes\":%" PRIu64 ",\"snapshots\":[", span->size);
+    json_open_object(json, nullptr);
+    json_put_str(json, "timeline", backup_timeline_text(backup_dir->folder.timeline, id));
+    json_revision_time("from", span->first->last, span->first->ms, json);
+    json_revision_time("to", span->last, span->last_ms, json);
+    json_put_u64(json, "bytes", span->size);
+    json_open_array(json, "snapshots");
     for (size_t i = 0; i < backup_dir->folder.count; i++) {
         const struct backup_file *file = &backup_dir->folder.files[i];
         if (file->is_snapshot && file->last >= span->first->last && file->last <= span->last) {
-            buf_printf(out, "%s\"%s\"", separator, file->name);
-            separator = ",";
+            json_put_str(json, nullptr, file->name);
         }
     }
-    buf_append_byte(out, ']');
+    json_close(json);
     if (find_gap(backup_dir, span, &first, &last)) {
-        buf_printf(out, ",\"missing_behind\":{\"first\":%" PRId64 ",\"last\":%" PRId64 "}", first,
-                   last);
+        json_open_object(json, "missing_behind");
+        json_put_i64(json, "first", first);
+        json_put_i64(json, "last", last);
+        json_close(json);
     }
-    buf_append_byte(out, '}');
+    json_close(json);
 }
 
 static void show_span_row(struct backup_dir *backup_dir, const struct backup_span *span,
@@ -162,16 +166,15 @@ static void extend_span_while_idle(const struct backup_dir *backup_dir, struct b
     }
 }
 
-static void list_timeline(struct ctl *ctl, struct backup_dir *backup_dir, const char **separator)
+/* Here and below, `json` is nullptr for text output. */
+static void list_timeline(struct ctl *ctl, struct backup_dir *backup_dir, struct json_writer *json)
 {
     struct backup_span span = {.last = -1};
     char id[BACKUP_TIMELINE_LEN + 1];
     while (backup_span_after(&backup_dir->folder, span.last, &span)) {
         extend_span_while_idle(backup_dir, &span);
-        if (ctl->printer.format == PRINT_JSON) {
-            buf_append_str(&ctl->out, *separator);
-            json_span(backup_dir, &span, &ctl->out);
-            *separator = ",";
+        if (json != nullptr) {
+            json_span(backup_dir, &span, json);
         } else {
             show_span_row(backup_dir, &span, &ctl->out);
         }
@@ -184,7 +187,8 @@ static void list_timeline(struct ctl *ctl, struct backup_dir *backup_dir, const 
 }
 
 /* Names the file that the service would delete next to stay within --max-size, and what that would lose. */
-static void show_next_deletion(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
+static void show_next_deletion(const struct backup_dir *backup_dir, struct json_writer *json,
+                               struct buf *out)
 {
     static const char *const kinds[] = {[LOSS_REVISIONS] = "single revisions",
                                         [LOSS_HOURLY] = "hourly points",
@@ -194,8 +198,8 @@ static void show_next_deletion(const struct backup_dir *backup_dir, bool is_json
     if (next == NULL || backup_dir->status.space.max_size == 0) {
         return;
     }
-    if (is_json) {
-        buf_printf(out, ",\"next_to_go\":\"%s\"", next->name);
+    if (json != nullptr) {
+        json_put_str(json, "next_to_go", next->name);
     } else {
         buf_printf(out,
                    "Next to go if space is short, after any reproducible snapshots: %s, starting "
@@ -204,40 +208,47 @@ static void show_next_deletion(const struct backup_dir *backup_dir, bool is_json
     }
 }
 
-static void show_announced_deletions(const struct backup_dir *backup_dir, bool is_json,
+static void show_announced_deletions(const struct backup_dir *backup_dir, struct json_writer *json,
                                      struct buf *out)
 {
     size_t count = 0;
     for (size_t i = 0; i < backup_dir->folder.all_count; i++) {
         const struct backup_file *file = &backup_dir->folder.all[i];
         const struct ledger_notice *notice = ledger_find(&backup_dir->ledger, file);
-        if (notice != NULL && is_json) {
-            buf_printf(out, "%s{\"snapshot\":\"%s\",\"seconds_left\":%" PRId64 "}",
-                       count++ == 0 ? ",\"announced\":[" : ",", file->name,
-                       notice->left_ms / MS_PER_SEC);
+        if (notice != NULL && json != nullptr) {
+            if (count++ == 0) {
+                json_open_array(json, "announced");
+            }
+            json_open_object(json, nullptr);
+            json_put_str(json, "snapshot", file->name);
+            json_put_i64(json, "seconds_left", notice->left_ms / MS_PER_SEC);
+            json_close(json);
         } else if (notice != NULL) {
             buf_printf(out, "Announced for deletion, in %" PRId64 " h at the earliest: %s\n",
                        notice->left_ms / HOUR_MS, file->name);
         }
     }
-    buf_append_str(out, count > 0 ? "]" : "");
+    if (count > 0) {
+        json_close(json);
+    }
 }
 
-static void show_space(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
+static void show_space(const struct backup_dir *backup_dir, struct json_writer *json,
+                       struct buf *out)
 {
-    if (is_json) {
-        backup_space_write(&backup_dir->status.space, out);
+    if (json != nullptr) {
+        backup_space_write(&backup_dir->status.space, json);
     } else if (backup_dir->status.space.size != 0) {
         backup_space_describe(&backup_dir->status.space, out);
         buf_append_byte(out, '\n');
     }
-    show_next_deletion(backup_dir, is_json, out);
-    if (!is_json && backup_dir->ledger.grace_ms > 0) {
+    show_next_deletion(backup_dir, json, out);
+    if (json == nullptr && backup_dir->ledger.grace_ms > 0) {
         buf_printf(
             out, "The previous release did not enforce this budget. It applies in %" PRId64 " h.\n",
             backup_dir->ledger.grace_ms / HOUR_MS);
     }
-    show_announced_deletions(backup_dir, is_json, out);
+    show_announced_deletions(backup_dir, json, out);
 }
 
 int ctl__backup_list_run(const struct command_call *call)
@@ -248,25 +259,27 @@ int ctl__backup_list_run(const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
-    bool is_json = ctl->printer.format == PRINT_JSON;
-    const char *separator = "";
-    if (is_json) {
-        buf_append_str(&ctl->out, "{\"spans\":[");
+    struct json_writer writer;
+    struct json_writer *json = nullptr;
+    if (ctl->printer.format == PRINT_JSON) {
+        writer = json_begin_object(&ctl->out, JSON_ESCAPE_GO);
+        json = &writer;
+        json_open_array(json, "spans");
     } else {
         buf_printf(&ctl->out, "%-*s  %-*s  %-25s  SNAPSHOTS      SIZE  TIMELINE\n",
                    TIME_TEXT_COLUMNS, "FROM", TIME_TEXT_COLUMNS, "TO", "REVISIONS");
     }
     for (bool has_timeline = backup_folder_select_first(&backup_dir.folder); has_timeline;
          has_timeline = backup_folder_select_next(&backup_dir.folder)) {
-        list_timeline(ctl, &backup_dir, &separator);
+        list_timeline(ctl, &backup_dir, json);
     }
-    if (is_json) {
-        buf_append_byte(&ctl->out, ']');
-        show_space(&backup_dir, true, &ctl->out);
-        buf_append_str(&ctl->out, "}\n");
+    if (json != nullptr) {
+        json_close(json);
+        show_space(&backup_dir, json, nullptr);
+        json_end_line(json);
     } else {
         ctl__flush(ctl); /* Scripts parse the table, so the space report goes to standard error. */
-        show_space(&backup_dir, false, &ctl->err);
+        show_space(&backup_dir, nullptr, &ctl->err);
     }
     backup_select_latest(&backup_dir.folder, backup_dir.status.timeline,
                          env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
@@ -290,11 +303,10 @@ static void show_revision_time(const char *what, struct changefile_point point, 
 
 /* Appends the gaps of all timelines, as lines or as the elements of a JSON array. With --delete-sent, files are
  * missing by design, so it appends nothing. The newest timeline stays selected. */
-static void show_gaps(struct backup_dir *backup_dir, bool is_json, struct buf *out)
+static void show_gaps(struct backup_dir *backup_dir, struct json_writer *json, struct buf *out)
 {
     struct backup_folder *folder = &backup_dir->folder;
     char id[BACKUP_TIMELINE_LEN + 1];
-    const char *separator = "";
     for (bool has_timeline = !backup_dir->status.deletes_sent && backup_folder_select_first(folder);
          has_timeline; has_timeline = backup_folder_select_next(folder)) {
         struct backup_span span = {.last = -1};
@@ -306,15 +318,16 @@ static void show_gaps(struct backup_dir *backup_dir, bool is_json, struct buf *o
             if (!find_gap(backup_dir, &span, &first, &last)) {
                 continue;
             }
-            if (is_json) {
-                buf_printf(out,
-                           "%s{\"timeline\":\"%s\",\"first\":%" PRId64 ",\"last\":%" PRId64 "}",
-                           separator, id, first, last);
+            if (json != nullptr) {
+                json_open_object(json, nullptr);
+                json_put_str(json, "timeline", id);
+                json_put_i64(json, "first", first);
+                json_put_i64(json, "last", last);
+                json_close(json);
             } else {
                 buf_printf(out, "missing:    revisions %" PRId64 " to %" PRId64 "%s%s\n", first,
                            last, is_older ? " of timeline " : "", is_older ? id : "");
             }
-            separator = ",";
         }
     }
 }
@@ -323,13 +336,16 @@ static void show_gaps(struct backup_dir *backup_dir, bool is_json, struct buf *o
 static void json_status(struct backup_dir *backup_dir, struct buf *out)
 {
     struct buf gaps = {0};
-    show_gaps(backup_dir, true, &gaps);
+    struct json_writer json = json_continue_array(&gaps, JSON_ESCAPE_GO, false);
+    show_gaps(backup_dir, &json, nullptr);
     backup_status_write(&backup_dir->status, out);
     if (gaps.len > 0) {
-        ASSERT(memcmp(out->data + out->len - 2, "}\n", 2) == 0);
-        /* Remove the closing brace and newline, to add a field to the object. */
-        out->len -= 2;
-        buf_printf(out, ",\"missing\":[%s]}\n", buf_cstr(&gaps));
+        out->len--; /* the newline */
+        json = json_reopen_object(out, JSON_ESCAPE_GO);
+        json_open_array(&json, "missing");
+        json_put_items(&json, buf_slice(&gaps));
+        json_close(&json);
+        json_end_line(&json);
     }
     buf_fini(&gaps);
 }
@@ -360,7 +376,7 @@ static void show_status(struct backup_dir *backup_dir, struct buf *out)
         show_revision_time("uploaded:   ", status->uploaded, out);
     }
     buf_printf(out, "timeline:   %s\n", backup_timeline_text(status->timeline, id));
-    show_gaps(backup_dir, false, out);
+    show_gaps(backup_dir, nullptr, out);
     if (status->unsent > 0) {
         buf_printf(out, "unsent:     %" PRIu64 " files\n", status->unsent);
     }

@@ -7,6 +7,7 @@
  * Whatever cannot be fetched is listed in missing.txt. */
 #include "programs/etcdctl/diagnose/bundle.h"
 
+#include "base/text/json_writer.h"
 #include "base/text/redact.h"
 #include "cli/staged_file.h"
 #include "codec/gzip.h"
@@ -126,21 +127,22 @@ static void add_clients(struct bundle *bundle, const char *directory, const Etcd
     struct buf text = {0};
     Etcdcpb__Usage member = *usage;
     member.n_clients = 0;
-    buf_append_str(&text, "{\"member\":");
-    pbjson_encode(&member, PBJSON_PROTO, &text);
-    buf_append_str(&text, ",\"clients\":[");
+    struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
+    pbjson_encode(&member, PBJSON_PROTO, json_slot(&json, "member"));
+    json_open_array(&json, "clients");
+    json.layout = JSON_LINES;
     for (size_t i = 0; i < usage->n_clients; i++) {
         Etcdcpb__ClientUsage client = *usage->clients[i];
-        buf_append_str(&text, i == 0 ? "\n{" : ",\n{");
-        readable_member("user", slice_of(client.user.data, client.user.len), &text);
-        buf_append_byte(&text, ',');
-        readable_member("host", slice_of(client.host.data, client.host.len), &text);
-        buf_append_str(&text, ",\"usage\":");
+        struct json_writer row = json_begin_object(json_slot(&json, nullptr), JSON_ESCAPE_GO);
+        readable_member(&row, "user", slice_of(client.user.data, client.user.len));
+        readable_member(&row, "host", slice_of(client.host.data, client.host.len));
         client.user.len = client.host.len = 0;
-        pbjson_encode(&client, PBJSON_PROTO, &text);
-        buf_append_byte(&text, '}');
+        pbjson_encode(&client, PBJSON_PROTO, json_slot(&row, "usage"));
+        json_end(&row);
     }
-    buf_append_str(&text, "]}");
+    json.layout = JSON_COMPACT;
+    json_close(&json);
+    json_end(&json);
     add_redacted_and_reset(bundle, directory, "clients.json", &text);
     buf_fini(&text);
 }

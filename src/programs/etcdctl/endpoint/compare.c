@@ -10,6 +10,7 @@
 #include "programs/etcdctl/endpoint/compare.h"
 
 #include "base/text/gotext.h"
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 #include "programs/common/pager.h"
 
@@ -345,12 +346,16 @@ int ctl__endpoint_compare(const struct command_call *call)
     }
     code = compare_all(&compare);
     client_free(&compare.reference.client);
-    if (code == CTL_OK) {
+    if (code == CTL_OK && ctl->printer.format == PRINT_JSON) {
+        struct json_writer json = json_begin_object(&ctl->out, JSON_ESCAPE_GO);
+        json_put_i64(&json, "revision", compare.revision);
+        json_put_u64(&json, "voters", voters);
+        json_put_u64(&json, "learners", compare.list->n_members - voters);
+        json_end_line(&json);
+    } else if (code == CTL_OK) {
         buf_printf(&ctl->out,
-                   ctl->printer.format == PRINT_JSON
-                       ? "{\"revision\":%" PRId64 ",\"voters\":%zu,\"learners\":%zu}\n"
-                       : "Compared revision %" PRId64
-                         ".\nAll members agree (voters: %zu, learners: %zu).\n",
+                   "Compared revision %" PRId64
+                   ".\nAll members agree (voters: %zu, learners: %zu).\n",
                    compare.revision, voters, compare.list->n_members - voters);
     }
     return code;

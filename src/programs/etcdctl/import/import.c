@@ -6,6 +6,7 @@
  *   4. Apply   writes the puts, then the deletes (import_apply.c). */
 #include "programs/etcdctl/import/import_priv.h"
 
+#include "base/text/json_writer.h"
 #include "cli/environment.h"
 #include "programs/common/input/records.h"
 #include "programs/common/outcome.h"
@@ -158,12 +159,8 @@ static void add_json_fields(const struct import *import, const struct import_cou
     outcome_count(ctl, "unchanged", import->unchanged);
     outcome_count(ctl, "skipped_leased", import->skipped_leased);
     if (import->is_dry_run) {
-        struct slice changes_json = buf_slice(&import->changes_json);
-        buf_append_str(outcome_field(ctl, "dry_run"), "true");
-        struct buf *out = outcome_field(ctl, "changes");
-        buf_append_byte(out, '[');
-        buf_append_slice(out, slice_skip(changes_json, changes_json.len > 0));
-        buf_append_byte(out, ']');
+        json_put_bool(outcome_json(ctl), "dry_run", true);
+        outcome_list_changes(ctl, buf_slice(&import->changes_json));
     }
 }
 

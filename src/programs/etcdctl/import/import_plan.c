@@ -7,6 +7,7 @@
  *      plan_put() or plan_delete() then decides for each key whether it goes into the plan. */
 #include "programs/etcdctl/import/import_priv.h"
 
+#include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 #include "programs/common/outcome.h"
 #include "programs/common/output/diff.h"
@@ -38,9 +39,12 @@ static void print_change(struct import *import, char mark, const char *action, s
 {
     struct ctl *ctl = import->ctl;
     if (outcome_is_json(ctl)) {
-        buf_printf(&import->changes_json, ",{\"action\":\"%s\",", action);
-        readable_member("key", key, &import->changes_json);
-        buf_append_byte(&import->changes_json, '}');
+        struct json_writer json = json_continue_array(&import->changes_json, JSON_ESCAPE_GO,
+                                                      import->changes_json.len > 0);
+        json_open_object(&json, nullptr);
+        json_put_str(&json, "action", action);
+        readable_member(&json, "key", key);
+        json_close(&json);
     } else {
         buf_printf(&ctl->out, "%c ", mark);
         readable_line(key, SIZE_MAX, &ctl->out);

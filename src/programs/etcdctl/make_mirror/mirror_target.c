@@ -14,6 +14,7 @@
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "base/digest.h"
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "codec/proto/pb.h"
 #include "programs/etcdctl/rules.h"
@@ -64,24 +65,17 @@ int mirror__handle_failure(struct mirror *mirror, const struct ctl_rpc *rpc)
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
 
-static void append_base64_field(struct buf *out, const char *name, struct slice value)
-{
-    buf_printf(out, ",\"%s\":\"", name);
-    base64_encode(value, out);
-    buf_append_byte(out, '"');
-}
-
 static void checkpoint_format(const struct mirror *mirror, struct buf *out)
 {
-    buf_printf(out, "{\"cluster_id\":\"%llx\",\"revision\":%lld",
-               (unsigned long long)mirror->position.cluster_id,
-               (long long)mirror->position.revision);
-    append_base64_field(out, "prefix", mirror->prefix);
-    append_base64_field(out, "dest_prefix", mirror->target_prefix);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_id(&json, "cluster_id", mirror->position.cluster_id);
+    json_put_i64(&json, "revision", mirror->position.revision);
+    json_put_base64(&json, "prefix", mirror->prefix);
+    json_put_base64(&json, "dest_prefix", mirror->target_prefix);
     if (mirror->position.copied_to.len > 0) {
-        append_base64_field(out, "copied_to", mirror->position.copied_to);
+        json_put_base64(&json, "copied_to", mirror->position.copied_to);
     }
-    buf_append_byte(out, '}');
+    json_end(&json);
 }
 
 static bool read_base64_field(const struct json *json, const char *name, struct arena *arena,

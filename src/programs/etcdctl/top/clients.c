@@ -3,6 +3,7 @@
 #include "programs/etcdctl/top/clients.h"
 
 #include "base/mem.h"
+#include "base/text/json_writer.h"
 #include "cli/humanize.h"
 #include "codec/proto/pb.h"
 #include "programs/common/output/readable.h"
@@ -71,26 +72,27 @@ void clients_show_latencies(const struct members *members, struct buf *out)
 }
 
 static void json_rate_and_latencies(const char *name, const struct member_row *member,
-                                    const struct request_latencies *latencies, struct buf *out)
+                                    const struct request_latencies *latencies,
+                                    struct json_writer *json)
 {
     if (latencies == NULL) {
         return;
     }
-    buf_printf(out, ",\"%s\":{\"per_second\":%.1f", name, per_second(member, latencies->count));
+    json_open_object(json, name);
+    json_put_fixed(json, "per_second", per_second(member, latencies->count), 1);
     if (latencies->count > 0) {
-        buf_printf(out, ",\"p50_seconds\":%.3f,\"p99_seconds\":%.3f",
-                   (double)latencies->p50 / (double)NS_PER_SEC,
-                   (double)latencies->p99 / (double)NS_PER_SEC);
+        json_put_fixed(json, "p50_seconds", (double)latencies->p50 / (double)NS_PER_SEC, 3);
+        json_put_fixed(json, "p99_seconds", (double)latencies->p99 / (double)NS_PER_SEC, 3);
     }
-    buf_append_byte(out, '}');
+    json_close(json);
 }
 
-void clients_json_latencies(const struct member_row *member, struct buf *out)
+void clients_json_latencies(const struct member_row *member, struct json_writer *json)
 {
     if (has_report(member)) {
-        json_rate_and_latencies("reads", member, member->reads, out);
-        json_rate_and_latencies("writes", member, member->writes, out);
-        buf_printf(out, ",\"connections\":%llu", (unsigned long long)member->report->connections);
+        json_rate_and_latencies("reads", member, member->reads, json);
+        json_rate_and_latencies("writes", member, member->writes, json);
+        json_put_u64(json, "connections", member->report->connections);
     }
 }
 
@@ -251,36 +253,36 @@ void clients_show(const struct members *members, size_t limit, struct buf *out)
 
 static void json_row(const struct client_row *row, struct buf *out)
 {
-    buf_append_byte(out, '{');
-    readable_member("address", row->address, out);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    readable_member(&json, "address", row->address);
     if (row->user.len > 0) {
-        buf_append_byte(out, ',');
-        readable_member("user", row->user, out);
+        readable_member(&json, "user", row->user);
     }
-    buf_append_byte(out, ',');
-    readable_member("member", slice_str(row->member), out);
-    buf_printf(out,
-               ",\"requests_per_second\":%.1f,\"reads_per_second\":%.1f,\"writes_per_second\":%.1f,"
-               "\"watches\":%llu,\"received_per_second\":%.0f,\"sent_per_second\":%.0f,"
-               "\"connections\":%llu,\"connections_per_second\":%.1f,\"loop_share\":%.3f}",
-               row->requests, row->reads, row->writes, (unsigned long long)row->watches,
-               row->received, row->sent, (unsigned long long)row->connections, row->opened,
-               row->loop_share);
+    readable_member(&json, "member", slice_str(row->member));
+    json_put_fixed(&json, "requests_per_second", row->requests, 1);
+    json_put_fixed(&json, "reads_per_second", row->reads, 1);
+    json_put_fixed(&json, "writes_per_second", row->writes, 1);
+    json_put_u64(&json, "watches", row->watches);
+    json_put_fixed(&json, "received_per_second", row->received, 0);
+    json_put_fixed(&json, "sent_per_second", row->sent, 0);
+    json_put_u64(&json, "connections", row->connections);
+    json_put_fixed(&json, "connections_per_second", row->opened, 1);
+    json_put_fixed(&json, "loop_share", row->loop_share, 3);
+    json_end(&json);
 }
 
-void clients_json(const struct members *members, size_t limit, struct buf *out)
+void clients_json(const struct members *members, size_t limit, struct json_writer *json)
 {
     struct client_rows rows;
     rows_collect(members, limit, &rows);
     if (rows.are_hidden) {
-        buf_append_str(out, ",\"clients_error\":\"" HIDDEN "\"");
+        json_put_str(json, "clients_error", HIDDEN);
     } else if (rows.are_known) {
-        buf_append_str(out, ",\"clients\":[");
+        json_open_array(json, "clients");
         for (size_t i = 0; i < rows.count; i++) {
-            buf_append_str(out, i == 0 ? "" : ",");
-            json_row(&rows.list[i], out);
+            json_row(&rows.list[i], json_slot(json, nullptr));
         }
-        buf_append_byte(out, ']');
+        json_close(json);
     }
     mem_free(rows.list);
 }

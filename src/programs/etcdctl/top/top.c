@@ -4,6 +4,7 @@
  * member. The findings are the problems that the rules of `etcdctl diagnose` derive from the surveys. On a terminal,
  * show_live() repeats this and redraws the screen; otherwise show_once() prints one interval. */
 #include "base/replica_id.h"
+#include "base/text/json_writer.h"
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
 #include "client/watcher.h"
@@ -346,76 +347,71 @@ static void show_prefixes(const struct top *top, struct buf *out)
     show_prefix_row(top, prefixes->total, prefixes->total_bytes, SLICE("(total)"), out);
 }
 
-static void json_text(const char *name, struct slice text, struct buf *out)
-{
-    buf_append_byte(out, ',');
-    readable_member(name, text, out);
-}
-
 static void json_member(const struct top *top, const struct member_row *member, struct buf *out)
 {
     const struct member_row *leader = members_leader(&top->members);
     const Etcdserverpb__StatusResponse *status = member->health->status;
     struct buf errors = {0};
-    buf_append_byte(out, '{');
-    readable_member("name", slice_str(member->name), out);
-    buf_printf(out, ",\"id\":\"%llx\",\"role\":\"%s\"", (unsigned long long)member->id,
-               role_of(top, member));
-    buf_printf(out, ",\"state\":\"%s\"", health_member_state_name(member->health->state));
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    readable_member(&json, "name", slice_str(member->name));
+    json_put_id(&json, "id", member->id);
+    json_put_str(&json, "role", role_of(top, member));
+    json_put_str(&json, "state", health_member_state_name(member->health->state));
     if (status != NULL) {
         if (leader != NULL) {
-            buf_printf(out, ",\"lag\":%llu", (unsigned long long)members_lag(leader, member));
+            json_put_u64(&json, "lag", members_lag(leader, member));
         }
         if (member->applied_per_sec >= 0) {
-            buf_printf(out, ",\"applied_per_second\":%.1f", member->applied_per_sec);
+            json_put_fixed(&json, "applied_per_second", member->applied_per_sec, 1);
         }
-        buf_printf(out, ",\"answer_seconds\":%.6f",
-                   (double)member->health->probe->took_ns / (double)NS_PER_SEC);
-        buf_printf(out, ",\"size\":%lld,\"in_use\":%lld", (long long)status->dbsize,
-                   (long long)status->dbsizeinuse);
+        json_put_fixed(&json, "answer_seconds",
+                       (double)member->health->probe->took_ns / (double)NS_PER_SEC, 6);
+        json_put_i64(&json, "size", status->dbsize);
+        json_put_i64(&json, "in_use", status->dbsizeinuse);
         if (fsync_seconds_of(top, member) >= 0) {
-            buf_printf(out, ",\"fsync_seconds\":%.6f", fsync_seconds_of(top, member));
+            json_put_fixed(&json, "fsync_seconds", fsync_seconds_of(top, member), 6);
         }
-        json_text("version", slice_str(status->version), out);
-        clients_json_latencies(member, out);
+        readable_member(&json, "version", slice_str(status->version));
+        clients_json_latencies(member, &json);
     }
     append_errors(top, member, &errors);
     if (errors.len > 0) {
-        json_text("errors", buf_slice(&errors), out);
+        readable_member(&json, "errors", buf_slice(&errors));
     }
     buf_fini(&errors);
-    buf_append_byte(out, '}');
+    json_end(&json);
 }
 
 static void show_json(const struct top *top, struct buf *out)
 {
     const struct prefixes *prefixes = &top->prefixes;
     const struct health *health = &top->members.result->health;
-    buf_append_str(out, "{\"members\":[");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_open_array(&json, "members");
     for (size_t i = 0; i < top->members.count; i++) {
-        buf_append_str(out, i == 0 ? "" : ",");
-        json_member(top, &top->members.list[i], out);
+        json_member(top, &top->members.list[i], json_slot(&json, nullptr));
     }
-    buf_printf(out, "],\"state\":\"%s\"", health_state_name(state_of(top)));
-    members_json_cluster(health, out);
-    buf_append_str(out, ",\"diagnosis\":");
-    diagnosis_json(top->members.diagnosis, out);
-    clients_json(&top->members, top->limit, out);
+    json_close(&json);
+    json_put_str(&json, "state", health_state_name(state_of(top)));
+    members_json_cluster(health, &json);
+    diagnosis_json(top->members.diagnosis, json_slot(&json, "diagnosis"));
+    clients_json(&top->members, top->limit, &json);
     if (watch_problem(top).len > 0) {
-        json_text("changes_error", watch_problem(top), out);
+        readable_member(&json, "changes_error", watch_problem(top));
     } else {
-        buf_printf(out, ",\"seconds\":%.3f,\"changes\":%llu,\"prefixes\":[", top->seconds,
-                   (unsigned long long)prefixes->total);
+        json_put_fixed(&json, "seconds", top->seconds, 3);
+        json_put_u64(&json, "changes", prefixes->total);
+        json_open_array(&json, "prefixes");
         for (size_t i = 0; i < prefixes->count && i < top->limit; i++) {
-            buf_append_str(out, i == 0 ? "{" : ",{");
-            readable_member("prefix", buf_slice(&prefixes->rows[i].prefix), out);
-            buf_printf(out, ",\"changes\":%llu,\"bytes\":%llu}",
-                       (unsigned long long)prefixes->rows[i].changes,
-                       (unsigned long long)prefixes->rows[i].bytes);
+            json_open_object(&json, nullptr);
+            readable_member(&json, "prefix", buf_slice(&prefixes->rows[i].prefix));
+            json_put_u64(&json, "changes", prefixes->rows[i].changes);
+            json_put_u64(&json, "bytes", prefixes->rows[i].bytes);
+            json_close(&json);
         }
-        buf_append_byte(out, ']');
+        json_close(&json);
     }
-    buf_append_str(out, "}\n");
+    json_end_line(&json);
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */

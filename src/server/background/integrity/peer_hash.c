@@ -2,6 +2,7 @@
  * body {"revision":N}. api/etcdhttp/peer_hash.c serves that endpoint. */
 #include "server/background/tasks.h"
 
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "server/background/integrity/integrity.h"
 
@@ -84,13 +85,15 @@ static void request_hashes(struct peer_hashes *hashes, raft_id only, int64_t rev
 {
     struct server *server = hashes->server;
     const struct member_set *members = server->machine->members;
-    char body[48];
-    int len = snprintf(body, sizeof(body), "{\"revision\":%lld}", (long long)revision);
+    struct buf body = {0};
+    struct json_writer json = json_begin_object(&body, JSON_ESCAPE_GO);
+    json_put_i64(&json, "revision", revision);
+    json_end(&json);
     const struct peer_request request = {
         .method = "GET",
         .path = "/members/hashkv",
         .content_type = "application/json",
-        .body = slice_of(body, (size_t)len),
+        .body = buf_slice(&body),
         .timeout_ns = (uint64_t)config_request_timeout_ns(server->config),
         .response_max = RESPONSE_MAX,
     };
@@ -108,6 +111,7 @@ static void request_hashes(struct peer_hashes *hashes, raft_id only, int64_t rev
             hash->call = peers_call(server->peers, id, &request, on_hash_response, hash);
         }
     }
+    buf_fini(&body);
     if (hashes->waiting == 0) {
         done(ctx);
     }

@@ -12,6 +12,7 @@
  * The result is exact for complete links and for three voters, and otherwise a lower bound. */
 #include "server/background/tasks.h"
 
+#include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "server/background/members/members.h"
 #include "server/verdict.h"
@@ -85,22 +86,25 @@ static void make_own_report(const struct server *server, struct link_report *out
     }
 }
 
-static void write_ids(const struct raft_id_set *ids, struct buf *out)
+static void write_ids(struct json_writer *json, const char *name, const struct raft_id_set *ids)
 {
+    json_open_array(json, name);
     for (size_t i = 0; i < ids->count; i++) {
-        buf_printf(out, "%s%" PRIu64, i == 0 ? "" : ",", ids->ids[i]);
+        json_put_u64(json, nullptr, ids->ids[i]);
     }
+    json_close(json);
 }
 
 void server_write_links(const struct server *server, struct buf *out)
 {
     struct link_report report;
     make_own_report(server, &report);
-    buf_printf(out, "{\"id\":%" PRIu64 ",\"dialed\":[", server->machine->member_id);
-    write_ids(&report.dialed, out);
-    buf_append_str(out, "],\"accepted\":[");
-    write_ids(&report.accepted, out);
-    buf_append_str(out, report.has_disk_fault ? "],\"diskFault\":true}\n" : "]}\n");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_u64(&json, "id", server->machine->member_id);
+    write_ids(&json, "dialed", &report.dialed);
+    write_ids(&json, "accepted", &report.accepted);
+    json_opt_bool(&json, "diskFault", report.has_disk_fault);
+    json_end_line(&json);
 }
 
 static bool read_ids(const struct json *list, struct raft_id_set *out)

@@ -7,11 +7,12 @@
 
 #include "base/text/gotext.h"
 #include "base/text/gotime.h"
-#include "codec/json/json.h"
+#include "base/text/json_writer.h"
 #include "server/background/v2/v2.h"
 
 #include <inttypes.h>
 #include <math.h>
+#include <stdio.h>
 
 #define SAMPLES_MAX 200
 
@@ -151,14 +152,8 @@ void server_stats_unreachable(struct server *server, raft_id id)
 
 /* ---- JSON output ----------------------------------------------------------------------------- */
 
-static void write_number(struct buf *out, const char *name, double number)
-{
-    buf_printf(out, "\"%s\":", name);
-    go_format_float(number, out);
-}
-
 /* Writes messages and bytes per second, unless there was no message in the last second. */
-static void write_rates(struct buf *out, const struct traffic *traffic, mono_ns now,
+static void write_rates(struct json_writer *json, const struct traffic *traffic, mono_ns now,
                         const char *messages, const char *bytes)
 {
     uint64_t sum = 0;
@@ -174,72 +169,75 @@ static void write_rates(struct buf *out, const struct traffic *traffic, mono_ns 
         sum += traffic->samples[(traffic->first + i) % SAMPLES_MAX].len;
     }
     double seconds = (double)(last - first) / (double)NS_PER_SEC;
-    buf_append_byte(out, ',');
-    write_number(out, messages, (double)traffic->count / seconds);
-    buf_append_byte(out, ',');
-    write_number(out, bytes, (double)sum / seconds);
+    go_format_float((double)traffic->count / seconds, json_slot(json, messages));
+    go_format_float((double)sum / seconds, json_slot(json, bytes));
 }
 
 void server_write_self_stats(const struct server *server, struct buf *out)
 {
     const struct server_stats *stats = server->tasks->stats;
     wall_ns now = env_now_wall(server->options.env);
-    buf_append_str(out, "{\"name\":");
-    json_append_string(out, slice_str(server->config->name));
-    buf_printf(out, ",\"id\":\"%" PRIx64 "\",\"state\":\"%s\",\"startTime\":\"",
-               server->machine->member_id, server->is_leader ? "StateLeader" : "StateFollower");
-    go_format_time(stats->started_at, out);
-    buf_append_str(out, "\",\"leaderInfo\":{\"leader\":\"");
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_str(&json, "name", server->config->name);
+    json_put_id(&json, "id", server->machine->member_id);
+    json_put_str(&json, "state", server->is_leader ? "StateLeader" : "StateFollower");
+    json_put_formatted(&json, "startTime", go_format_time, stats->started_at);
+    json_open_object(&json, "leaderInfo");
     if (stats->leader != RAFT_NONE) {
-        buf_printf(out, "%" PRIx64, stats->leader);
+        json_put_id(&json, "leader", stats->leader);
+    } else {
+        json_put_str(&json, "leader", "");
     }
-    buf_append_str(out, "\",\"uptime\":\"");
-    go_format_duration(now - stats->leader_since, out);
-    buf_append_str(out, "\",\"startTime\":\"");
-    go_format_time(stats->leader_since, out);
-    buf_printf(out, "\"},\"recvAppendRequestCnt\":%" PRIu64, stats->received.total);
-    write_rates(out, &stats->received, loop_now(server->loop), "recvPkgRate", "recvBandwidthRate");
-    buf_printf(out, ",\"sendAppendRequestCnt\":%" PRIu64, stats->sent.total);
-    write_rates(out, &stats->sent, loop_now(server->loop), "sendPkgRate", "sendBandwidthRate");
-    buf_append_byte(out, '}');
+    json_put_formatted(&json, "uptime", go_format_duration, now - stats->leader_since);
+    json_put_formatted(&json, "startTime", go_format_time, stats->leader_since);
+    json_close(&json);
+    json_put_u64(&json, "recvAppendRequestCnt", stats->received.total);
+    write_rates(&json, &stats->received, loop_now(server->loop), "recvPkgRate",
+                "recvBandwidthRate");
+    json_put_u64(&json, "sendAppendRequestCnt", stats->sent.total);
+    write_rates(&json, &stats->sent, loop_now(server->loop), "sendPkgRate", "sendBandwidthRate");
+    json_end(&json);
 }
 
-static void write_follower(struct buf *out, const struct follower *follower)
+static void write_follower(struct json_writer *json, const struct follower *follower)
 {
     double variance = follower->average_square - follower->average * follower->average;
-    buf_printf(out, "\"%" PRIx64 "\":{\"latency\":{", follower->id);
-    write_number(out, "current", follower->current);
-    buf_append_byte(out, ',');
-    write_number(out, "average", follower->average);
-    buf_append_byte(out, ',');
-    write_number(out, "standardDeviation", variance > 0 ? sqrt(variance) : 0);
-    buf_append_byte(out, ',');
-    write_number(out, "minimum", follower->minimum);
-    buf_append_byte(out, ',');
-    write_number(out, "maximum", follower->maximum);
-    buf_printf(out, "},\"counts\":{\"fail\":%" PRIu64 ",\"success\":%" PRIu64 "}}",
-               follower->failures, follower->successes);
+    char id[17];
+    snprintf(id, sizeof(id), "%" PRIx64, follower->id);
+    json_open_object(json, id);
+    json_open_object(json, "latency");
+    go_format_float(follower->current, json_slot(json, "current"));
+    go_format_float(follower->average, json_slot(json, "average"));
+    go_format_float(variance > 0 ? sqrt(variance) : 0, json_slot(json, "standardDeviation"));
+    go_format_float(follower->minimum, json_slot(json, "minimum"));
+    go_format_float(follower->maximum, json_slot(json, "maximum"));
+    json_close(json);
+    json_open_object(json, "counts");
+    json_put_u64(json, "fail", follower->failures);
+    json_put_u64(json, "success", follower->successes);
+    json_close(json);
+    json_close(json);
 }
 
 bool server_write_leader_stats(const struct server *server, struct buf *out)
 {
     const struct member_set *members = server->machine->members;
-    bool is_first = true;
     if (!server->is_leader) {
         return false;
     }
-    buf_printf(out, "{\"leader\":\"%" PRIx64 "\",\"followers\":{", server->machine->member_id);
+    struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
+    json_put_id(&json, "leader", server->machine->member_id);
+    json_open_object(&json, "followers");
     for (size_t i = 0; i < member_set_count(members); i++) {
         member_id id = member_set_at(members, i)->id;
         const struct follower *follower =
             id == server->machine->member_id ? NULL : follower_of(server, id);
         if (follower != NULL) {
-            buf_append_str(out, is_first ? "" : ",");
-            write_follower(out, follower);
-            is_first = false;
+            write_follower(&json, follower);
         }
     }
-    buf_append_str(out, "}}");
+    json_close(&json);
+    json_end(&json);
     return true;
 }
 
