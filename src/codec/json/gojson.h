@@ -27,7 +27,7 @@
  * *text is used up to the value's end on success, untouched otherwise. */
 FALLIBLE gojson_next(struct slice *text, struct slice *out, struct errbuf *why);
 
-/* The same for a text that comes in pieces, without looking at any byte twice. Embed; all is
+/* The same for a text that comes in pieces, in linear time. Embed; all is
  * private. */
 struct gojson {
     size_t looked; /* bytes of the text behind us */
@@ -35,8 +35,7 @@ struct gojson {
     size_t depth;
     unsigned state;
     bool has_begun;
-    uint8_t literal_at;
-    const char *literal;
+    uint8_t number; /* the state of json_lex_number() */
     uint8_t in_object[(GOJSON_DEPTH_MAX + CHAR_BIT - 1) / CHAR_BIT]; /* a bit each; else an array */
 };
 

@@ -1,6 +1,7 @@
 #include "codec/json/json_reader.h"
 
 #include "base/text/utf8.h"
+#include "codec/json/json_lexer.h"
 
 #define RUNE_ERROR 0xfffdU
 
@@ -27,10 +28,7 @@ void json_reader_fail(struct json_reader *reader, const char *what)
 char json_reader_peek(struct json_reader *reader)
 {
     struct slice *text = &reader->text;
-    while (text->len > 0 && (text->data[0] == ' ' || text->data[0] == '\n' ||
-                             text->data[0] == '\r' || text->data[0] == '\t')) {
-        *text = slice_skip(*text, 1);
-    }
+    *text = slice_skip(*text, json_lex_space(*text));
     return text->len == 0 ? 0 : (char)text->data[0];
 }
 
@@ -51,88 +49,41 @@ static void append_rune(struct buf *out, uint32_t rune)
     buf_append(out, bytes, utf8_encode(rune, bytes));
 }
 
-/* "\u1234" at the front of the text; false: there is none. */
-static bool take_unit(struct slice *text, uint32_t *out)
+/* Replaces each byte that is not valid UTF-8. */
+static void append_plain(struct buf *out, struct slice plain)
 {
-    uint32_t unit = 0;
-    if (text->len < 6 || text->data[0] != '\\' || text->data[1] != 'u') {
-        return false;
-    }
-    for (size_t i = 2; i < 6; i++) {
-        int digit = hex_value(text->data[i]);
-        if (digit < 0) {
-            return false;
+    while (plain.len > 0) {
+        size_t len = utf8_printable_len(plain);
+        len = len > 0 ? len : utf8_len(plain);
+        if (len > 0) {
+            buf_append(out, plain.data, len);
+        } else {
+            append_rune(out, RUNE_ERROR);
         }
-        unit = unit << 4 | (uint32_t)digit;
+        plain = slice_skip(plain, len > 0 ? len : 1);
     }
-    *text = slice_skip(*text, 6);
-    *out = unit;
-    return true;
 }
 
-static bool take_unicode(struct slice *text, struct buf *out)
-{
-    uint32_t high;
-    uint32_t low;
-    if (!take_unit(text, &high)) {
-        return false;
-    }
-    if (high < 0xd800 || high > 0xdfff) {
-        append_rune(out, high);
-        return true;
-    }
-    struct slice rest = *text;
-    if (high < 0xdc00 && take_unit(&rest, &low) && low >= 0xdc00 && low <= 0xdfff) {
-        *text = rest;
-        append_rune(out, 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00));
-    } else {
-        append_rune(out, RUNE_ERROR);
-    }
-    return true;
-}
-
-static bool take_escape(struct slice *text, struct buf *out)
-{
-    static const char names[] = "\"\\/bfnrt";
-    static const char bytes[] = "\"\\/\b\f\n\r\t";
-    if (text->len < 2) {
-        return false;
-    }
-    const char *name = text->data[1] == 0 ? NULL : strchr(names, text->data[1]);
-    if (name == NULL) {
-        return take_unicode(text, out);
-    }
-    buf_append_byte(out, (uint8_t)bytes[name - names]);
-    *text = slice_skip(*text, 2);
-    return true;
-}
-
-/* Behind the opening quote. */
+/* *text starts after the opening quote. On failure, it starts at the invalid byte or escape. */
 static bool take_string(struct slice *text, struct buf *out)
 {
     buf_reset(out);
-    while (text->len > 0 && text->data[0] != '"') {
-        uint8_t byte = text->data[0];
-        size_t len = 0;
-        while (len < text->len && byte_is_unescaped[text->data[len]]) {
-            len++;
+    for (;;) {
+        size_t len = json_lex_plain(*text);
+        uint32_t rune = 0;
+        append_plain(out, slice_of(text->data, len));
+        *text = slice_skip(*text, len);
+        if (text->len == 0 || text->data[0] != '\\') {
+            break;
         }
-        len = len > 0 ? len : utf8_len(*text);
-        if (byte < ' ' || (byte == '\\' && !take_escape(text, out))) {
+        struct json_token escape = json_lex_escape(*text, &rune);
+        if (escape.err != ERR_OK) {
             return false;
         }
-        if (byte == '\\') {
-            continue;
-        }
-        if (len == 0) {
-            append_rune(out, RUNE_ERROR);
-            len = 1;
-        } else {
-            buf_append(out, text->data, len);
-        }
-        *text = slice_skip(*text, len);
+        append_rune(out, json_is_surrogate(rune) ? RUNE_ERROR : rune);
+        *text = slice_skip(*text, escape.len);
     }
-    if (text->len == 0) {
+    if (text->len == 0 || text->data[0] != '"') {
         return false;
     }
     *text = slice_skip(*text, 1);
@@ -200,52 +151,15 @@ bool json_reader_element(struct json_reader *reader)
 
 static bool take_word(struct json_reader *reader, const char *word)
 {
-    if (json_reader_peek(reader) != word[0] || !slice_starts(reader->text, slice_str(word))) {
-        return false;
-    }
-    reader->text = slice_skip(reader->text, strlen(word));
-    return true;
+    json_reader_peek(reader);
+    struct json_token token = json_lex_literal(reader->text, word);
+    reader->text = slice_skip(reader->text, token.err == ERR_OK ? token.len : 0);
+    return token.err == ERR_OK;
 }
 
 struct slice json_reader_string(struct json_reader *reader)
 {
     return take_word(reader, "null") ? SLICE_EMPTY : read_string(reader, &reader->string);
-}
-
-static size_t digits_end(struct slice text, size_t at)
-{
-    while (at < text.len && text.data[at] >= '0' && text.data[at] <= '9') {
-        at++;
-    }
-    return at;
-}
-
-size_t json_number_len(struct slice text)
-{
-    size_t start = text.len > 0 && text.data[0] == '-';
-    size_t end = digits_end(text, start);
-    if (end == start) {
-        return 0;
-    }
-    if (text.data[start] == '0') {
-        end = start + 1;
-    }
-    if (end < text.len && text.data[end] == '.') {
-        start = end + 1;
-        end = digits_end(text, start);
-        if (end == start) {
-            return 0;
-        }
-    }
-    if (end < text.len && (text.data[end] == 'e' || text.data[end] == 'E')) {
-        start = end + 1;
-        start += start < text.len && (text.data[start] == '+' || text.data[start] == '-');
-        end = digits_end(text, start);
-        if (end == start) {
-            return 0;
-        }
-    }
-    return end;
 }
 
 struct slice json_reader_number(struct json_reader *reader)

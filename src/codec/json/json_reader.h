@@ -32,9 +32,6 @@ struct json_reader {
     const char *what; /* was expected where the text fails; NULL: nothing has failed */
 };
 
-/* Length of the number at the front of `text` (RFC 8259, section 6); 0: there is none. */
-size_t json_number_len(struct slice text);
-
 void json_reader_init(struct json_reader *reader, struct slice text);
 void json_reader_fini(struct json_reader *reader);
 

@@ -9,7 +9,7 @@
 
 #include "base/digest.h"
 #include "base/text/utf8.h"
-#include "codec/json/json_reader.h"
+#include "codec/json/json_lexer.h"
 #include "codec/proto/pb_priv.h"
 
 #include "rpc.pb-c.h"
@@ -29,16 +29,14 @@ struct json_in {
 
 /* ---- tokens --------------------------------------------------------------------------------- */
 
-static bool is_blank(uint8_t c)
+static struct slice rest_of(const struct json_in *in)
 {
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+    return slice_skip(in->text, (size_t)(in->at - in->text.data));
 }
 
 static uint8_t peek(struct json_in *in)
 {
-    while (is_blank(*in->at)) {
-        in->at++;
-    }
+    in->at += json_lex_space(rest_of(in));
     return *in->at;
 }
 
@@ -52,12 +50,8 @@ static bool take(struct json_in *in, char c)
     return true;
 }
 
-static const uint8_t *text_end(const struct json_in *in)
-{
-    return in->text.data + in->text.len;
-}
-
-/* Returns the position after the closing quote: the first one after an even number of backslashes. */
+/* Returns the position after the closing quote: the first one after an even number of backslashes. The string
+ * is known to be valid, so memchr() can skip it several times faster than the lexer. */
 static const uint8_t *string_end(const uint8_t *at, const uint8_t *end)
 {
     for (;;) {
@@ -79,13 +73,13 @@ static const uint8_t *string_end(const uint8_t *at, const uint8_t *end)
 static struct slice next_token(struct json_in *in)
 {
     uint8_t c = peek(in);
-    const uint8_t *start = in->at++;
+    const uint8_t *start = in->at;
     if (c == '"') {
-        in->at = string_end(in->at, text_end(in));
-    } else if (strchr("{}[]:,", c) == NULL) {
-        while (in->at < text_end(in) && strchr(",:{}[]\" \t\r\n", *in->at) == NULL) {
-            in->at++;
-        }
+        in->at = string_end(start + 1, in->text.data + in->text.len);
+    } else if (json_literal_of(c) != NULL) {
+        in->at += strlen(json_literal_of(c));
+    } else {
+        in->at += c == '-' || (c >= '0' && c <= '9') ? json_number_len(rest_of(in)) : 1;
     }
     return slice_of(start, (size_t)(in->at - start));
 }
@@ -180,40 +174,6 @@ static enum err bad_value(struct json_in *in, pb_field *field, struct slice toke
 
 /* ---- strings -------------------------------------------------------------------------------- */
 
-static uint32_t hex4(const uint8_t *digits)
-{
-    uint32_t value = 0;
-    for (int i = 0; i < 4; i++) {
-        value = value << 4 | (uint32_t)hex_value(digits[i]);
-    }
-    return value;
-}
-
-/* Reads the escape at *from (behind the backslash). False: half a surrogate pair. */
-static bool unescape(const uint8_t **from, uint8_t **to)
-{
-    static const char letters[] = "bfnrt\"\\/";
-    static const char values[] = "\b\f\n\r\t\"\\/";
-    uint8_t c = *(*from)++;
-    if (c != 'u') {
-        *(*to)++ = (uint8_t)values[strchr(letters, c) - letters];
-        return true;
-    }
-    uint32_t rune = hex4(*from);
-    *from += 4;
-    if (rune >= 0xd800 && rune < 0xe000) {
-        bool has_pair = rune < 0xdc00 && (*from)[0] == '\\' && (*from)[1] == 'u';
-        uint32_t low = has_pair ? hex4(*from + 2) : 0;
-        if (low < 0xdc00 || low >= 0xe000) {
-            return false;
-        }
-        *from += 6;
-        rune = 0x10000 + ((rune - 0xd800) << 10) + (low - 0xdc00);
-    }
-    *to += utf8_encode(rune, *to);
-    return true;
-}
-
 /* What is between the quotes, unescaped, into the arena with a 0 behind it. An escape is never
  * shorter than what it stands for. */
 static FALLIBLE string_value(struct json_in *in, struct slice token, struct slice *out)
@@ -231,15 +191,18 @@ static FALLIBLE string_value(struct json_in *in, struct slice token, struct slic
             from += len;
             continue;
         }
-        from++;
-        const uint8_t *escape = from - 1;
-        if (!unescape(&from, &to)) {
-            struct place place = place_of(in, escape);
-            return errf(in->why, ERR_INVALID,
-                        "proto: syntax error (line %zu:%zu): invalid escape code \"%.*s\" in "
-                        "string",
-                        place.line, place.column, 6, (const char *)escape);
+        uint32_t rune = 0;
+        struct json_token escape = json_lex_escape(slice_of(from, (size_t)(end - from)), &rune);
+        ASSERT(escape.err == ERR_OK);
+        if (json_is_surrogate(rune)) {
+            struct place place = place_of(in, from);
+            return errf(
+                in->why, ERR_INVALID,
+                "proto: syntax error (line %zu:%zu): invalid escape code \"%.*s\" in string",
+                place.line, place.column, 6, (const char *)from);
         }
+        to += utf8_encode(rune, to);
+        from += escape.len;
     }
     *to = 0;
     *out = slice_of(data, (size_t)(to - data));

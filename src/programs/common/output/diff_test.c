@@ -1,5 +1,6 @@
 #include "programs/common/output/diff.h"
 
+#include "base/text/json_writer.h"
 #include "base/text/utf8.h"
 #include "programs/common/output/readable.h"
 
