@@ -1,4 +1,4 @@
-/* The tokens of JSON (RFC 8259), for gojson.c, json_reader.c and pbjson_in.c. Each function examines the start of `text`.
+/* The tokens of JSON (RFC 8259), shared by all parsers. Each function examines the start of `text`.
  * A string is a sequence of plain runs and escapes, so that a parser can stop inside a long one. */
 #ifndef CODEC_JSON_LEXER_H
 #define CODEC_JSON_LEXER_H

@@ -6,8 +6,8 @@
 #include "programs/common/input/records_priv.h"
 
 #include "base/text/gotext.h"
+#include "codec/json/json_lexer.h"
 
-#define ESCAPE_LEN 6 /* \uXXXX */
 #define TRUNCATED "unexpected end of input: the JSON text is truncated"
 
 /* Consumes the text up to `end`, which points into it, and counts its lines. */
@@ -43,17 +43,12 @@ static FALLIBLE peek(struct records *records, uint8_t *out, struct errbuf *why)
 /* Returns true if a string contains half of a surrogate pair, which has no UTF-8 encoding. */
 static bool has_lone_surrogate(struct slice quoted)
 {
-    bool expects_low = false;
     for (size_t i = 0; i < quoted.len;) {
-        const uint8_t *next = quoted.data + i;
-        bool is_unicode_escape = next[0] == '\\' && next[1] == 'u';
-        int high_byte = is_unicode_escape ? hex_value(next[2]) * 16 + hex_value(next[3]) : 0;
-        /* A low surrogate (DC00 to DFFF) must come exactly after a high one (D800 to DBFF). */
-        if (expects_low != (high_byte >= 0xdc && high_byte <= 0xdf)) {
+        uint32_t rune = 0;
+        i += quoted.data[i] == '\\' ? json_lex_escape(slice_skip(quoted, i), &rune).len : 1;
+        if (json_is_surrogate(rune)) {
             return true;
         }
-        expects_low = high_byte >= 0xd8 && high_byte <= 0xdb;
-        i += is_unicode_escape ? ESCAPE_LEN : 1 + (size_t)(next[0] == '\\');
     }
     return false;
 }
