@@ -33,7 +33,7 @@ struct audit {
     struct buf head; /* the fields `ts` and `caller`, cached for the time `head_at` */
     mono_ns head_at;
     struct buf scratch;
-    uint64_t cluster_id;
+    struct buf cluster; /* the field that accompanies each revision */
     struct lines filling;
     struct lines writing;  /* owned by the job while is_writing */
     uint64_t dropped;      /* dropped events that no line has reported yet */
@@ -174,7 +174,8 @@ void audit_write(struct audit *audit, const struct audit_event *event)
         return;
     }
     struct json_writer json = json_begin_object(out, JSON_ESCAPE_ZAP);
-    json_put_text(&json, "level", SLICE("info"));
+    buf_append_str(json_open_string(&json, "level"), "info");
+    json_close_string(&json);
     json_put_items(&json, cached_head(audit));
     json_put_str(&json, "msg", event->method);
     json_opt_text(&json, "user", event->user);
@@ -182,7 +183,7 @@ void audit_write(struct audit *audit, const struct audit_event *event)
     json_opt_text(&json, "request", event->request);
     if (event->revision != 0) {
         json_put_u64(&json, "revision", (uint64_t)event->revision);
-        json_put_id(&json, "cluster_id", audit->cluster_id);
+        json_put_items(&json, buf_slice(&audit->cluster));
     }
     json_opt_text(&json, "error", slice_str(event->error == NULL ? "" : event->error));
     json_put_items(&json, event->fields);
@@ -231,7 +232,6 @@ FALLIBLE audit_open(struct env *env, struct loop *loop, const struct config *con
         return ERR_OK;
     }
     struct audit *audit = NEW(struct audit);
-    audit->cluster_id = cluster_id;
     bool is_stdout = strcmp(config->audit_log, "-") == 0;
     const char *path = is_stdout ? "stdout" : config->audit_log;
     struct logging_options options = *config_logging_options(config);
@@ -250,6 +250,8 @@ FALLIBLE audit_open(struct env *env, struct loop *loop, const struct config *con
         mem_free(audit);
         return err_wrap(why, err, "--audit-log");
     }
+    struct json_writer json = audit_fields(&audit->cluster);
+    json_put_id(&json, "cluster_id", cluster_id);
     audit->env = env;
     audit->loop = loop;
     audit->log = config_log(config);
@@ -281,6 +283,7 @@ void audit_close(struct audit **audit_ptr)
     logging_close(&audit->file);
     buf_fini(&audit->writing.text);
     buf_fini(&audit->head);
+    buf_fini(&audit->cluster);
     buf_fini(&audit->scratch);
     mem_free(audit);
 }

@@ -64,15 +64,26 @@ static inline uint8_t *put_escape(uint8_t *at, const struct escape *escape)
     return at + len;
 }
 
-void json_quote(struct buf *out, struct slice text, enum json_escaping escaping)
+/* Whether eight bytes need no escape under any escaping. */
+static inline bool is_plain(uint64_t word)
+{
+    constexpr uint64_t ones = 0x0101010101010101;
+    uint64_t quote = (word | 4 * ones) ^ '&' * ones; /* zero for " and & */
+    uint64_t angle = (word | 2 * ones) ^ '>' * ones; /* zero for < and > */
+    uint64_t slash = word ^ '\\' * ones;
+    return ((word | (word - ' ' * ones) | (quote - ones) | (angle - ones) | (slash - ones)) &
+            0x80 * ones) == 0;
+}
+
+/* Ends with the closing quote. Not inline, so that json_quote() saves few registers. */
+__attribute__((noinline)) static void append_escaped(struct buf *out, struct slice text,
+                                                     enum json_escaping escaping)
 {
     enum { STEP = 256, CHARACTER_MAX = 6 };
     const struct escape *table = escapes[escaping];
-    work_count_bytes(text.len);
-    buf_append_byte(out, '"');
     for (size_t i = 0; i < text.len;) {
         size_t end = text.len - i < STEP ? text.len : i + STEP;
-        uint8_t *at = buf_reserve(out, CHARACTER_MAX * (end - i) + sizeof(*table));
+        uint8_t *at = buf_extend(out, CHARACTER_MAX * (end - i) + sizeof(*table));
         while (i < end) {
             for (; end - i >= 8 && (get_le64(text.data + i) & 0x8080808080808080u) == 0; i += 8) {
 #pragma GCC unroll 8
@@ -96,62 +107,48 @@ void json_quote(struct buf *out, struct slice text, enum json_escaping escaping)
     buf_append_byte(out, '"');
 }
 
+void json_quote(struct buf *out, struct slice text, enum json_escaping escaping)
+{
+    work_count_bytes(text.len);
+    uint8_t *at = buf_extend(out, text.len + 2);
+    size_t i = 0;
+    *at++ = '"';
+    /* Most strings need no escape. The last word may overlap the one before it. */
+    for (; text.len - i >= 8 && is_plain(get_le64(text.data + i)); i += 8) {
+        memcpy(at + i, text.data + i, 8);
+    }
+    if (text.len >= 8 && text.len - i < 8 && is_plain(get_le64(text.data + text.len - 8))) {
+        memcpy(at + text.len - 8, text.data + text.len - 8, 8);
+        i = text.len;
+    }
+    for (; i < text.len && text.data[i] < 0x80 && escapes[escaping][text.data[i]].len == 1; i++) {
+        at[i] = text.data[i];
+    }
+    at[i] = '"';
+    if (i < text.len) {
+        out->len -= text.len - i + 1;
+        append_escaped(out, slice_skip(text, i), escaping);
+    }
+}
+
 /* ---- structure ------------------------------------------------------------------------------- */
 
-static void break_line(const struct json_writer *json)
+void json__put_space(struct buf *out, enum json_layout layout, unsigned depth, bool has_comma)
 {
-    buf_printf(json->out, "\n%*s", json->layout == JSON_INDENTED ? 2 * json->depth : 0, "");
-}
-
-static inline void separate(struct json_writer *json)
-{
-    if (json->has_items) {
-        buf_append_byte(json->out, ',');
+    if (layout >= JSON_LINES) {
+        buf_printf(out, "\n%*s", layout == JSON_INDENTED ? 2 * (int)depth : 0, "");
+    } else if (has_comma) {
+        buf_append_byte(out, ' ');
     }
-    if (json->layout >= JSON_LINES) {
-        break_line(json);
-    } else if (json->layout == JSON_SPACED && json->has_items) {
-        buf_append_byte(json->out, ' ');
-    }
-    json->has_items = true;
-}
-
-struct buf *json_slot(struct json_writer *json, const char *name)
-{
-    ASSERT(json->depth > 0);
-    ASSERT((uint32_t)(name != nullptr) + json->has_name == (json->objects & 1));
-    if (!json->has_name) {
-        separate(json);
-    }
-    if (name != nullptr) {
-        size_t len = strlen(name);
-        uint8_t *at = buf_extend(json->out, len + 3);
-        at[0] = at[len + 1] = '"';
-        at[len + 2] = ':';
-        memcpy(at + 1, name, len);
-    }
-    if (json->layout != JSON_COMPACT && (json->objects & 1) != 0) {
-        buf_append_byte(json->out, ' ');
-    }
-    json->has_name = false;
-    return json->out;
 }
 
 void json_put_name(struct json_writer *json, struct slice name)
 {
     ASSERT((json->objects & 1) != 0 && !json->has_name);
-    separate(json);
+    json__separate(json);
     json_quote(json->out, name, json->escaping);
     buf_append_byte(json->out, ':');
     json->has_name = true;
-}
-
-void json_put_items(struct json_writer *json, struct slice items)
-{
-    if (items.len > 0) {
-        separate(json);
-        buf_append_slice(json->out, items);
-    }
 }
 
 static void open_level(struct json_writer *json, const char *name, bool is_object)
@@ -173,34 +170,10 @@ void json_open_array(struct json_writer *json, const char *name)
     open_level(json, name, false);
 }
 
-static inline void close_level(struct json_writer *json)
-{
-    ASSERT(!json->has_name);
-    json->depth--;
-    if (json->layout >= JSON_LINES && json->has_items) {
-        break_line(json);
-    }
-    buf_append_byte(json->out, (json->objects & 1) != 0 ? '}' : ']');
-    json->objects >>= 1;
-    json->has_items = true;
-}
-
 void json_close(struct json_writer *json)
 {
     ASSERT(json->depth > 1);
-    close_level(json);
-}
-
-struct json_writer json_begin_object(struct buf *out, enum json_escaping escaping)
-{
-    buf_append_byte(out, '{');
-    return json_continue_object(out, escaping, false);
-}
-
-struct json_writer json_begin_array(struct buf *out, enum json_escaping escaping)
-{
-    buf_append_byte(out, '[');
-    return json_continue_array(out, escaping, false);
+    json__close(json);
 }
 
 struct json_writer json_reopen_object(struct buf *out, enum json_escaping escaping)
@@ -208,18 +181,6 @@ struct json_writer json_reopen_object(struct buf *out, enum json_escaping escapi
     ASSERT(out->len >= 2 && out->data[out->len - 1] == '}');
     out->len--;
     return json_continue_object(out, escaping, out->data[out->len - 1] != '{');
-}
-
-void json_end(struct json_writer *json)
-{
-    ASSERT(json->depth == 1);
-    close_level(json);
-}
-
-void json_end_line(struct json_writer *json)
-{
-    json_end(json);
-    buf_append_byte(json->out, '\n');
 }
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -234,11 +195,6 @@ void json_put_bool(struct json_writer *json, const char *name, bool value)
     buf_append_slice(json_slot(json, name), value ? SLICE("true") : SLICE("false"));
 }
 
-void json_put_u64(struct json_writer *json, const char *name, uint64_t value)
-{
-    buf_append_u64(json_slot(json, name), value);
-}
-
 void json_put_i64(struct json_writer *json, const char *name, int64_t value)
 {
     buf_append_i64(json_slot(json, name), value);
@@ -247,16 +203,6 @@ void json_put_i64(struct json_writer *json, const char *name, int64_t value)
 void json_put_fixed(struct json_writer *json, const char *name, double value, int decimals)
 {
     buf_printf(json_slot(json, name), "%.*f", decimals, value);
-}
-
-void json_put_text(struct json_writer *json, const char *name, struct slice text)
-{
-    json_quote(json_slot(json, name), text, json->escaping);
-}
-
-void json_put_str(struct json_writer *json, const char *name, const char *text)
-{
-    json_put_text(json, name, slice_str(text));
 }
 
 void json_put_strf(struct json_writer *json, const char *name, const char *format, ...)
@@ -281,17 +227,6 @@ void json_put_strs(struct json_writer *json, const char *name, const void *texts
         json_put_str(json, nullptr, ((const char *const *)texts)[i]);
     }
     json_close(json);
-}
-
-struct buf *json_open_string(struct json_writer *json, const char *name)
-{
-    buf_append_byte(json_slot(json, name), '"');
-    return json->out;
-}
-
-void json_close_string(struct json_writer *json)
-{
-    buf_append_byte(json->out, '"');
 }
 
 void json_put_formatted(struct json_writer *json, const char *name,

@@ -42,6 +42,36 @@ struct json_writer {
     bool has_name;           /* json_put_name() has begun the next item */
 };
 
+/* Appends one string outside any object or array. */
+void json_quote(struct buf *out, struct slice text, enum json_escaping escaping);
+
+/* Private. The functions of hot paths are inline, so that constant names and the state of a local writer cost nothing. */
+#define JSON_INLINE __attribute__((always_inline)) static inline
+void json__put_space(struct buf *out, enum json_layout layout, unsigned depth, bool has_comma);
+
+JSON_INLINE void json__separate(struct json_writer *json)
+{
+    if (json->has_items) {
+        buf_append_byte(json->out, ',');
+    }
+    if (json->layout != JSON_COMPACT) {
+        json__put_space(json->out, json->layout, json->depth, json->has_items);
+    }
+    json->has_items = true;
+}
+
+JSON_INLINE void json__close(struct json_writer *json)
+{
+    ASSERT(!json->has_name);
+    json->depth--;
+    if (json->layout >= JSON_LINES && json->has_items) {
+        json__put_space(json->out, json->layout, json->depth, false);
+    }
+    buf_append_byte(json->out, (json->objects & 1) != 0 ? '}' : ']');
+    json->objects >>= 1;
+    json->has_items = true;
+}
+
 /* Return a writer inside an object or array whose opening bracket is written elsewhere. */
 static inline struct json_writer json_continue_object(struct buf *out, enum json_escaping escaping,
                                                       bool has_items)
@@ -57,34 +87,92 @@ static inline struct json_writer json_continue_array(struct buf *out, enum json_
         .out = out, .depth = 1, .escaping = escaping, .has_items = has_items};
 }
 
-struct json_writer json_begin_object(struct buf *out, enum json_escaping escaping);
-struct json_writer json_begin_array(struct buf *out, enum json_escaping escaping);
+static inline struct json_writer json_begin_object(struct buf *out, enum json_escaping escaping)
+{
+    buf_append_byte(out, '{');
+    return json_continue_object(out, escaping, false);
+}
+
+static inline struct json_writer json_begin_array(struct buf *out, enum json_escaping escaping)
+{
+    buf_append_byte(out, '[');
+    return json_continue_array(out, escaping, false);
+}
+
 /* Reopens the object at the end of `out`, to add fields. */
 struct json_writer json_reopen_object(struct buf *out, enum json_escaping escaping);
 /* Close the outermost level, which must be the only open one. json_end_line() adds a newline. */
-void json_end(struct json_writer *json);
-void json_end_line(struct json_writer *json);
+JSON_INLINE void json_end(struct json_writer *json)
+{
+    ASSERT(json->depth == 1);
+    json__close(json);
+}
+
+JSON_INLINE void json_end_line(struct json_writer *json)
+{
+    json_end(json);
+    buf_append_byte(json->out, '\n');
+}
 
 void json_open_object(struct json_writer *json, const char *name);
 void json_open_array(struct json_writer *json, const char *name);
 void json_close(struct json_writer *json);
 
 /* Begins an item, and returns the buffer to which the caller appends exactly one encoded value. */
-struct buf *json_slot(struct json_writer *json, const char *name);
+JSON_INLINE struct buf *json_slot(struct json_writer *json, const char *name)
+{
+    ASSERT(json->depth > 0);
+    ASSERT((uint32_t)(name != nullptr) + json->has_name == (json->objects & 1));
+    if (!json->has_name) {
+        json__separate(json);
+    }
+    if (name != nullptr) {
+        size_t len = strlen(name);
+        uint8_t *at = buf_extend(json->out, len + 3);
+        at[0] = at[len + 1] = '"';
+        at[len + 2] = ':';
+        memcpy(at + 1, name, len);
+    }
+    if (json->layout != JSON_COMPACT && (json->objects & 1) != 0) {
+        buf_append_byte(json->out, ' ');
+    }
+    json->has_name = false;
+    return json->out;
+}
+
 /* Adds the items that a writer of json_continue_*() has collected in another buffer. They may be empty. */
-void json_put_items(struct json_writer *json, struct slice items);
+JSON_INLINE void json_put_items(struct json_writer *json, struct slice items)
+{
+    if (items.len > 0) {
+        json__separate(json);
+        buf_append_slice(json->out, items);
+    }
+}
+
 /* Writes an escaped name. Pass nullptr as the name of its value. */
 void json_put_name(struct json_writer *json, struct slice name);
 
 void json_put_null(struct json_writer *json, const char *name);
 void json_put_bool(struct json_writer *json, const char *name, bool value);
-void json_put_u64(struct json_writer *json, const char *name, uint64_t value);
+JSON_INLINE void json_put_u64(struct json_writer *json, const char *name, uint64_t value)
+{
+    buf_append_u64(json_slot(json, name), value);
+}
+
 void json_put_i64(struct json_writer *json, const char *name, int64_t value);
 /* A number as a string, since JavaScript rounds 64-bit numbers. */
 void json_put_quoted_i64(struct json_writer *json, const char *name, int64_t value);
 void json_put_fixed(struct json_writer *json, const char *name, double value, int decimals);
-void json_put_text(struct json_writer *json, const char *name, struct slice text);
-void json_put_str(struct json_writer *json, const char *name, const char *text);
+JSON_INLINE void json_put_text(struct json_writer *json, const char *name, struct slice text)
+{
+    json_quote(json_slot(json, name), text, json->escaping);
+}
+
+JSON_INLINE void json_put_str(struct json_writer *json, const char *name, const char *text)
+{
+    json_put_text(json, name, slice_str(text));
+}
+
 __attribute__((format(printf, 3, 4))) void json_put_strf(struct json_writer *json, const char *name,
                                                          const char *format, ...);
 /* `texts` is an array of `count` pointers to C strings, const or not. */
@@ -101,7 +189,7 @@ static inline void json_opt_bool(struct json_writer *json, const char *name, boo
     }
 }
 
-static inline void json_opt_u64(struct json_writer *json, const char *name, uint64_t value)
+JSON_INLINE void json_opt_u64(struct json_writer *json, const char *name, uint64_t value)
 {
     if (value != 0) {
         json_put_u64(json, name, value);
@@ -115,7 +203,7 @@ static inline void json_opt_i64(struct json_writer *json, const char *name, int6
     }
 }
 
-static inline void json_opt_text(struct json_writer *json, const char *name, struct slice text)
+JSON_INLINE void json_opt_text(struct json_writer *json, const char *name, struct slice text)
 {
     if (text.len > 0) {
         json_put_text(json, name, text);
@@ -123,13 +211,19 @@ static inline void json_opt_text(struct json_writer *json, const char *name, str
 }
 
 /* A string that the caller appends to the returned buffer. It is not escaped: use it only for numbers, times and the like. */
-struct buf *json_open_string(struct json_writer *json, const char *name);
-void json_close_string(struct json_writer *json);
+JSON_INLINE struct buf *json_open_string(struct json_writer *json, const char *name)
+{
+    buf_append_byte(json_slot(json, name), '"');
+    return json->out;
+}
+
+static inline void json_close_string(struct json_writer *json)
+{
+    buf_append_byte(json->out, '"');
+}
+
 /* Such a string, written by a function like go_format_time(). */
 void json_put_formatted(struct json_writer *json, const char *name,
                         void (*format)(int64_t value, struct buf *out), int64_t value);
-
-/* Appends one string outside any object or array. */
-void json_quote(struct buf *out, struct slice text, enum json_escaping escaping);
 
 #endif

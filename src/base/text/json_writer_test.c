@@ -128,3 +128,26 @@ TEST(json_writer, collected_items_join_a_reopened_object)
     expect(&out, "{\"a\":1,\"b\":2,\"a\":1,\"b\":2}");
     buf_fini(&items);
 }
+
+TEST(json_writer, a_byte_is_escaped_alike_at_any_offset)
+{
+    for (unsigned c = 0; c < 256; c++) {
+        uint8_t text[20];
+        struct buf alone = {0};
+        text[0] = (uint8_t)c;
+        json_quote(&alone, slice_of(text, 1), JSON_ESCAPE_GO);
+        for (size_t at = 0; at < sizeof(text); at++) {
+            struct buf out = {0};
+            struct buf want = {0};
+            memset(text, 'a', sizeof(text));
+            buf_printf(&want, "\"%.*s%.*s%.*s\"", (int)at, (const char *)text, (int)alone.len - 2,
+                       (const char *)alone.data + 1, (int)(sizeof(text) - at - 1),
+                       (const char *)text);
+            text[at] = (uint8_t)c;
+            json_quote(&out, slice_of(text, sizeof(text)), JSON_ESCAPE_GO);
+            expect(&out, buf_cstr(&want));
+            buf_fini(&want);
+        }
+        buf_fini(&alone);
+    }
+}

@@ -31,7 +31,7 @@ struct json_in {
 
 static struct slice rest_of(const struct json_in *in)
 {
-    return slice_skip(in->text, (size_t)(in->at - in->text.data));
+    return slice_of(in->at, (size_t)(in->text.data + in->text.len - in->at));
 }
 
 static uint8_t peek(struct json_in *in)
