@@ -211,12 +211,6 @@ FALLIBLE log_level_parse(struct slice text, enum log_level *out, struct errbuf *
 
 /* ---- for other writers of zap's JSON ----------------------------------------------------- */
 
-/* `text` as a JSON string with its quotes, escaped as zap does: <, > and & stay, bad UTF-8
- * becomes \ufffd. */
-void log_json_quote(struct slice text, struct buf *out);
-/* The same where there is room for LOG_JSON_LEN_MAX(text.len) bytes. Returns the end. */
-uint8_t *log_json_put(uint8_t *at, struct slice text);
-#define LOG_JSON_LEN_MAX(len) (6 * (len) + 2) /* "\u0000" */
 /* `2026-11-20T11:40:00.123456Z`, or with +0100 where the local zone is asked for and is not UTC. */
 void log_stamp(int64_t now_ns, bool is_local, struct buf *out);
 
