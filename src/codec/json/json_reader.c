@@ -20,7 +20,7 @@ void json_reader_fail(struct json_reader *reader, const char *what)
 {
     if (reader->what == NULL) {
         reader->what = what;
-        reader->len -= reader->text.len; /* from now on: where it failed */
+        reader->len -= reader->text.len; /* now the offset of the failure */
     }
     reader->text.len = 0;
 }
@@ -109,11 +109,11 @@ void json_reader_open(struct json_reader *reader, char bracket)
     reader->has_value = false;
 }
 
-/* Takes the bracket, or the comma before the next value. */
-static bool goes_on(struct json_reader *reader, char closing)
+/* Consumes the closing bracket and returns false, or consumes the comma before the next item. */
+static bool has_next_item(struct json_reader *reader, char closing)
 {
     if (reader->what != NULL || take(reader, closing)) {
-        reader->has_value = true; /* of what is around it */
+        reader->has_value = true; /* the enclosing object or array now has a value */
         return false;
     }
     if (reader->has_value && !take(reader, ',')) {
@@ -126,7 +126,7 @@ static bool goes_on(struct json_reader *reader, char closing)
 
 bool json_reader_member(struct json_reader *reader, struct slice *name_out)
 {
-    if (!goes_on(reader, '}')) {
+    if (!has_next_item(reader, '}')) {
         return false;
     }
     *name_out = read_string(reader, &reader->name);
@@ -138,7 +138,7 @@ bool json_reader_member(struct json_reader *reader, struct slice *name_out)
 
 bool json_reader_element(struct json_reader *reader)
 {
-    if (!goes_on(reader, ']')) {
+    if (!has_next_item(reader, ']')) {
         return false;
     }
     if (json_reader_peek(reader) == 0) {
@@ -208,8 +208,7 @@ static void skip_scalar(struct json_reader *reader)
     }
 }
 
-/* Skips a value. Only how many brackets are open is kept, not which: a text that closes one with
- * the other is skipped, too. */
+/* Only the number of open brackets is tracked, so mismatched brackets in a skipped value are accepted. */
 void json_reader_skip(struct json_reader *reader)
 {
     size_t depth = 0;

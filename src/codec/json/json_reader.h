@@ -1,5 +1,4 @@
-/* Reads a JSON text from its beginning to its end without a tree of it in memory: for documents of
- * any size and depth.
+/* Reads a JSON text sequentially without building a tree, so a document may have any size and depth.
  *
  *   json_reader_open(r, '{');
  *   while (json_reader_member(r, &name)) {
@@ -10,11 +9,10 @@
  *       }
  *   }
  *
- * It remembers its first failure, after which every loop ends and every read yields zero: read on,
- * check once with json_reader_finish(). Each value must be read or skipped.
+ * The reader records its first failure. After that, every loop ends and every read returns zero, so the caller checks
+ * only once, with json_reader_finish(). Each value must be read or skipped.
  *
- * Compatibility: strings become what Go's encoding/json makes of them: what is no UTF-8, or half a
- * surrogate pair, becomes U+FFFD.
+ * Compatibility: as in Go's encoding/json, invalid UTF-8 and unpaired surrogates in strings become U+FFFD.
  *
  * Ownership: borrows the text. A name or a string is valid until the next one is read.
  * Threads:   one at a time. */
@@ -27,9 +25,9 @@ struct json_reader {
     struct slice text; /* what is still to be read */
     struct buf string;
     struct buf name;
-    size_t len;       /* of the whole text, to tell where a failure is */
-    bool has_value;   /* the next one in this object or array comes behind a comma */
-    const char *what; /* was expected where the text fails; NULL: nothing has failed */
+    size_t len;       /* of the whole text; after a failure, its offset */
+    bool has_value;   /* the next value in this object or array must follow a comma */
+    const char *what; /* what was expected at the failure, or NULL if there is none */
 };
 
 void json_reader_init(struct json_reader *reader, struct slice text);
@@ -40,24 +38,24 @@ void json_reader_fini(struct json_reader *reader);
 char json_reader_peek(struct json_reader *reader);
 /* Enters an object or an array: '{' or '['. */
 void json_reader_open(struct json_reader *reader, char bracket);
-/* The name of the next member; false, and left, at the object's end. */
+/* Reads the name of the next member. At the end of the object, leaves it and returns false. */
 bool json_reader_member(struct json_reader *reader, struct slice *name_out);
-/* Whether there is one more element; false, and left, at the array's end. */
+/* Returns true if an element follows. At the end of the array, leaves it and returns false. */
 bool json_reader_element(struct json_reader *reader);
 
-/* null is the zero of each, as in Go. */
+/* As in Go, null reads as the zero value of each type. */
 struct slice json_reader_string(struct json_reader *reader);
 uint64_t json_reader_u64(struct json_reader *reader);
 int64_t json_reader_i64(struct json_reader *reader);
 bool json_reader_bool(struct json_reader *reader);
-/* A number as it is written; empty: it is none, which the caller has to tell. */
+/* Returns the text of a number. If the value is not a number, returns an empty slice and does not fail. */
 struct slice json_reader_number(struct json_reader *reader);
-/* Any value, however deep. */
+/* Skips one value of any type and depth. */
 void json_reader_skip(struct json_reader *reader);
 
-/* Fails as if the next byte were not the beginning of `what`: a caller's own limit. */
+/* Records the failure "expected `what`" at the current position, for a check of the caller's own. */
 void json_reader_fail(struct json_reader *reader, const char *what);
-/* ERR_CORRUPT with a sentence: something was not as it was read, or more than blanks follow. */
+/* Returns ERR_CORRUPT if a read has failed, or if anything but white space remains. */
 FALLIBLE json_reader_finish(struct json_reader *reader, struct errbuf *why);
 
 #endif

@@ -174,7 +174,7 @@ static void hmac(const struct jwt_key *key, struct slice text, struct buf *out)
     buf_extend(out, len);
 }
 
-/* RFC 7518 section 3.5 wants a salt as long as the digest; others' tokens may have another length. */
+/* RFC 7518 section 3.5 requires a salt as long as the digest, but other issuers may use another length. */
 static bool set_padding(const struct jwt_key *key, EVP_PKEY_CTX *how, int salt_len)
 {
     return key->method->family != RSA_PSS ||
@@ -223,7 +223,7 @@ static bool pair_to_asn1(const struct jwt_key *key, struct buf *signature)
 static void sign(const struct jwt_key *key, struct slice text, struct buf *out)
 {
     EVP_MD_CTX *ctx = EVP_MD_CTX_new();
-    EVP_PKEY_CTX *how = NULL; /* ctx's */
+    EVP_PKEY_CTX *how = NULL; /* owned by ctx */
     size_t len = 0;
     bool is_ok = EVP_DigestSignInit(ctx, &how, digest_of(key->method), NULL, key->pair) == 1 &&
                  set_padding(key, how, RSA_PSS_SALTLEN_DIGEST) &&
@@ -280,7 +280,7 @@ static bool get_part(struct slice text, struct buf *out)
     struct buf plain = {0};
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
-        bool is_other = c == '+' || c == '/' || c == '='; /* good in plain base64 only */
+        bool is_other = c == '+' || c == '/' || c == '='; /* valid only in standard base64 */
         buf_append_byte(&plain, is_other ? '!' : c == '-' ? '+' : c == '_' ? '/' : c);
     }
     while (plain.len % 4 != 0) {
@@ -335,7 +335,7 @@ static FALLIBLE parse_part(struct slice text, struct arena *arena, struct json *
     return err;
 }
 
-/* A claim in seconds, which may have a fraction; `other` for what is no number. False when it is absent. */
+/* Reads a claim in seconds, which may have a fraction, or `other` if it is not a number. Returns false if it is absent. */
 static bool get_seconds(const struct json *claims, const char *name, double other, double *out)
 {
     const struct json *claim = json_get(claims, name);
