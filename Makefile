@@ -24,8 +24,9 @@ STRICT ?= false
 RUN_TESTS = tools/run-tests$(if $(filter true,$(STRICT)), --strict)
 
 # Without dpkg-dev, Meson picks lib64 even on Debian, where neither the loader nor the packages look.
-# Expanded late: the compiler may only just have been installed.
-LIBDIR_OPTION = $(addprefix --libdir=lib/,$(shell cc -print-multiarch 2>/dev/null))
+# Expanded late: pkg-config may only just have been installed.
+PKG_CONFIG_DIRS = $(subst :, ,$(shell pkg-config --variable=pc_path pkg-config))
+LIBDIR_OPTION = $(patsubst /usr/%/pkgconfig,--libdir=%,$(firstword $(filter /usr/lib/%/pkgconfig,$(PKG_CONFIG_DIRS))))
 
 # What Meson is told for build/<kind>. A build type would win over -Doptimization and -Ddebug beside
 # it, so there is one or the other; release is -O3 without -g.
@@ -58,17 +59,8 @@ OPTIONS_cover := -Ddebug=false -Doptimization=2 -Dbenches=false -Dfailpoints=tru
 OPTIONS_fuzz-cover := -Ddebug=false -Doptimization=0 -Dbenches=false -Db_lundef=false -Dc_link_args=-fprofile-instr-generate \
     -Dc_args="-fprofile-instr-generate -fcoverage-mapping"
 
-# Meson looks for the C++ compiler of some test programs only when it configures, and `make test` installs none.
-FOUND_asan = $(shell command -v c++)
-
-# $(call configure,KIND[,CC=...]): sets build/KIND up, and again when its options have changed here.
-# With --reconfigure, Meson 1.0 ignores new values of base options such as b_lto.
-define configure
-@echo '$(OPTIONS_$(1))$(FOUND_$(1))' | cmp -s - build/$(1)/make-options || { \
-    { test ! -f build/$(1)/build.ninja || $(MESON) configure build/$(1) $(filter -Db_%,$(OPTIONS_$(1))) >/dev/null; } && \
-    $(2) $(MESON) setup $$(test ! -f build/$(1)/build.ninja || echo --reconfigure) build/$(1) \
-        $(OPTIONS_$(1)) && echo '$(OPTIONS_$(1))$(FOUND_$(1))' >build/$(1)/make-options; }
-endef
+# $(call configure,KIND[,VARIABLE=...]) sets up build/KIND. tools/compiler chooses the compiler.
+configure = @$(2) tools/configure build/$(1) $(OPTIONS_$(1))
 
 # Where root works in somebody else's checkout (sudo make, a container), the files stay that one's.
 ifeq ($(shell id -u),0)
@@ -160,7 +152,7 @@ deb: release ## Debian packages of the server, the tools and the library in buil
 	@tools/setup deb
 	@tools/make-deb
 
-# Meson cannot change the compiler of a build directory.
+# Meson cannot add or remove the cross file of a build directory.
 static: deps ## the programs of the archive and the image, in build/static
 	@tools/setup dist
 	@$(if $(SYSROOT),tools/sysroot $(SYSROOT))
@@ -208,10 +200,10 @@ run: main-programs ## build, then serve one member on 127.0.0.1:2379 with its da
 cluster: main-programs ## build, then serve the three members of ./Procfile; M=etcd1 for one of them, the server logs with LOG=full
 	@$(WANTS_SUMMARY) && set -- --summary; exec tools/cluster "$$@" $(M)
 
-# clang-format needs 190 MB of packages, so this tier uses it only where it is installed.
+# With GCC, clang-format would add 200 MB of packages, so this tier uses it only where it is installed.
 test: ## the tests for every commit, in ten minutes: unit tests, planted bugs, stock clients; ends with a summary
 	@tools/setup build test
-	@$(MAKE) --no-print-directory layers docs-check $(if $(shell command -v clang-format),fmt-check) asan
+	@$(MAKE) --no-print-directory layers docs-check $(if $(shell command -v clang-format-22),fmt-check) asan
 	@$(RUN_TESTS) quick
 
 test-full: deps-test ## the rest of CI: end-to-end tests with upstream 3.7, format and linters
@@ -280,7 +272,7 @@ parity: deps-test release ## stock clients under faults, compared with upstream 
 
 fuzz-build: deps
 	@tools/setup fuzz
-	$(call configure,fuzz,CC=clang)
+	$(call configure,fuzz,CC=clang-22)
 	@$(NINJA) -C build/fuzz fuzzers
 
 fuzz: fuzz-build ## every fuzz target for TIME seconds, or TIME=forever; F=wal for one: make fuzz F=wal TIME=60
@@ -291,7 +283,7 @@ fuzz-pack: fuzz-build ## minimize what the fuzzers have found into corpus/; F=wa
 
 fuzz-cover: deps ## the share of the code that parses network input which the corpora alone reach; fails below 90 %
 	@tools/setup cover
-	$(call configure,fuzz-cover,CC=clang LLVM_PROFILE_FILE=/dev/null)
+	$(call configure,fuzz-cover,CC=clang-22 LLVM_PROFILE_FILE=/dev/null)
 	@tools/fuzz-cover $(NINJA)
 
 bench: deps ## all micro-benchmarks; B=bolt for one; B=list names them
@@ -345,7 +337,7 @@ bench-growth: deps-test release ## how cost grows, compared with upstream etcd; 
 
 cover-build: deps-test
 	@tools/setup cover
-	$(call configure,cover,CC=clang)
+	$(call configure,cover,CC=clang-22)
 	@mkdir -p build/cover/profiles && chmod 1777 build/cover/profiles
 	@$(NINJA) -C build/cover
 
@@ -356,10 +348,10 @@ cover: cover-build ## line and branch coverage of the unit tests, fuzz corpora a
 
 fmt: ## clang-format over the tree
 	@tools/setup format
-	@git ls-files '*.c' '*.h' | xargs clang-format -i
+	@git ls-files '*.c' '*.h' | xargs clang-format-22 -i
 
 fmt-check:
-	@files=$$(git -c safe.directory='*' ls-files '*.c' '*.h') && clang-format --dry-run -Werror $$files
+	@files=$$(git -c safe.directory='*' ls-files '*.c' '*.h') && clang-format-22 --dry-run -Werror $$files
 
 layers: ## check the include rules between layers
 	@tools/layers

@@ -3,11 +3,15 @@ project('etcd.c', 'c',
     check: true).stdout().strip(),
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
-  # gnu2x is the name of C23 that GCC 12 and Meson 1.0 know too.
+  # gnu2x is the name of C23 that Debian 12's Meson 1.0 knows.
   # Warnings end the builds of the Makefile, which sets werror, and no packager's.
   default_options: ['c_std=gnu2x', 'warning_level=2', 'b_ndebug=false'])
 
 cc = meson.get_compiler('c')
+compiler_check = run_command(find_program('tools/compiler'), '--check', cc.cmd_array(), check: false)
+if compiler_check.returncode() != 0
+  error(compiler_check.stderr().strip())
+endif
 
 add_project_arguments('-D_GNU_SOURCE', language: 'c')
 add_project_arguments(cc.get_supported_arguments(
@@ -22,9 +26,7 @@ elif get_option('optimization') != 'plain'
   # These follow the OpenSSF's compiler hardening guide. Tests run without zeroed variables, which would hide bugs.
   # What stands in CFLAGS, CPPFLAGS or the compiler itself wins: gcc warns of a second definition.
   if cc.get_define('_FORTIFY_SOURCE') == ''
-    # With an older compiler, glibc warns of level 3.
-    level = cc.version().version_compare(cc.get_id() == 'gcc' ? '>=12' : '>=9') ? '3' : '2'
-    add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=' + level, language: 'c')
+    add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=3', language: 'c')
   endif
   add_project_arguments('-fstack-protector-strong', cc.get_supported_arguments(
     '-fstack-clash-protection', '-fno-delete-null-pointer-checks', '-fno-strict-overflow',

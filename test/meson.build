@@ -2,7 +2,7 @@
 # optimization. At a fixed address they link twice as fast, because the sanitizers' tables need no dynamic relocations.
 fast_compile = []
 fast_link = []
-if get_option('b_sanitize').contains('address') and cc.get_id() == 'gcc'
+if get_option('b_sanitize').contains('address')
   fast_compile = ['optimization=0']
   fast_link = ['-no-pie', cc.first_supported_link_argument('-fuse-ld=mold', '-fuse-ld=gold')]
 endif

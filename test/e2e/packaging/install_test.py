@@ -2,9 +2,11 @@
 checkout."""
 import os
 import pwd
+import shlex
 import subprocess
 
 from harness import BUILD, ROOT, Unsupported, equal, run, scratch, test, which
+from compiler import c_compiler
 
 # What Fedora, Debian and Ubuntu give to every package; the last one clashes with a definition of our own.
 FLAGS = "-g -O2 -fstack-protector-strong -Wformat -Werror=format-security -Wp,-D_FORTIFY_SOURCE=3"
@@ -12,11 +14,11 @@ FLAGS = "-g -O2 -fstack-protector-strong -Wformat -Werror=format-security -Wp,-D
 
 @test
 def a_distributions_compiler_flags_make_no_warning():
-    for tool in ("meson", "ninja", "cc"):
+    for tool in ("meson", "ninja"):
         which(tool)
     folder = scratch("flags")
     subprocess.run(["meson", "setup", folder, "--buildtype=release", "-Dtests=disabled", "-Dbenches=false"], cwd=ROOT,
-                   env=dict(os.environ, CFLAGS=FLAGS), capture_output=True, check=True)
+                   env=dict(os.environ, CC=shlex.join(c_compiler()), CFLAGS=FLAGS), capture_output=True, check=True)
     # The flags are the same for every source.
     done = subprocess.run(["ninja", "-C", folder, "src/base/libbase.a.p/bytes.c.o"], capture_output=True, text=True,
                           check=False)

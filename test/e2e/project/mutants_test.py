@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 
 from harness import ROOT, equal, run, scratch, test
+from compiler import c_compiler
 
 MUTATION = runpy.run_path(f"{ROOT}/tools/mutation.py")
 SOURCE = """#include <stdio.h>
@@ -43,7 +44,7 @@ def an_active_mutant_equals_an_edit_of_the_source_and_is_reached_if_it_changes_a
     tree = Path(scratch("mutants"))
 
     def output(source, **env):
-        subprocess.run(["cc", "-w", "-Dtrue=1", "-Dfalse=0", f"-I{ROOT}", "-xc", "-"], input=source.encode(), cwd=tree, check=True)
+        subprocess.run([*c_compiler(), "-w", f"-I{ROOT}", "-xc", "-"], input=source.encode(), cwd=tree, check=True)
         return subprocess.check_output([tree / "a.out"], env=os.environ | env)
 
     instrumented, original = MUTATION["instrument"](SOURCE, MUTANTS), output(SOURCE)

@@ -10,8 +10,9 @@ import signal
 import subprocess
 import time
 
+from compiler import c_compiler
 from datadir import db_path, rows
-from harness import BUILD, ETCDCTL, ROOT, ctl, official, scratch, which
+from harness import BUILD, ETCDCTL, ROOT, ctl, official, scratch
 from pbtiny import parse
 
 WAIT_SECONDS = 60
@@ -22,7 +23,7 @@ FAST = "--flush-interval=50ms"
 @functools.cache
 def clock_library():
     out = os.path.join(scratch("clock"), "clock_offset.so")
-    subprocess.run([which("cc"), "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", out, f"{ROOT}/test/clock_offset.c"], check=True)
+    subprocess.run([*c_compiler(), "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", out, f"{ROOT}/test/clock_offset.c"], check=True)
     return out
 
 

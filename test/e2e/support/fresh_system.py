@@ -35,6 +35,9 @@ class FreshSystem:
         subprocess.run(["cp", "-a", pristine(release), self.root], check=True)
         # It reaches package mirrors as this host does.
         subprocess.run(["cp", "/etc/resolv.conf", "/etc/hosts", f"{self.root}/etc/"], check=True)
+        # Debian's installer and container images enable security updates, and debootstrap does not. Debian 12 has clang-22 only there.
+        with open(f"{self.root}/etc/apt/sources.list", "a", encoding="ascii") as sources:
+            sources.write(f"deb http://deb.debian.org/debian-security {release}-security main\n")
         subprocess.run(["git", "clone", "-q", "--dissociate", ROOT, f"{self.root}/src"], check=True)
 
     def start(self, command: str) -> subprocess.Popen:

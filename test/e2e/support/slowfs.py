@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from harness import ROOT, START_SECONDS, STOP_SECONDS, Skip, Unsupported, equal, scratch, which
+from compiler import c_compiler
 from mounts import own_mounts
 
 
@@ -54,7 +55,7 @@ def fuse_program(name: str) -> str:
     if flags.returncode != 0:
         raise Skip("libfuse3-dev is not installed")
     program = os.path.join(scratch(name), name)
-    done = subprocess.run([which("cc"), "-O1", "-D_GNU_SOURCE", "-o", program, os.path.join(ROOT, f"test/{name}.c"),
+    done = subprocess.run([*c_compiler(), "-O1", "-D_GNU_SOURCE", "-o", program, os.path.join(ROOT, f"test/{name}.c"),
                            *flags.stdout.split()], capture_output=True, text=True, check=False)
     equal(done.returncode, 0, done.stderr)
     return program
