@@ -55,6 +55,30 @@ jobs:
           name: logs-readme-${{ strategy.job-index }}
           path: build/test-logs
 
+  # The other jobs run on Debian, where the build installs clang 22.
+  gcc:
+    name: make test and make release with GCC 16
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: gcc:16
+      options: --init
+    env:
+      CC: gcc
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Give the checkout to the user that runs the tests
+        run: chown -R root:root .
+      - run: make test STRICT=true
+      - run: make release WERROR=true
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-gcc
+          path: build/test-logs
+
   plan:
     name: choose the tests
     runs-on: ubuntu-24.04
@@ -140,7 +164,7 @@ jobs:
   pages:
     name: publish the manual
     if: github.event_name == 'push' && github.ref == 'refs/heads/main' && vars.PUBLISH_DOCS == 'true'
-    needs: [docs, readme, test]
+    needs: [docs, readme, gcc, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -156,7 +180,7 @@ jobs:
   build:
     name: make artifacts
     if: github.ref_type == 'tag'
-    needs: [readme, test]
+    needs: [readme, gcc, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container: debian:12

@@ -43,11 +43,11 @@ def only_a_job_without_a_checkout_can_write_and_only_after_the_tests():
     equal(workflow["permissions"], {"contents": "read"})
     equal({name: job["permissions"] for name, job in jobs.items() if "permissions" in job},
           {"publish": {"contents": "write"}, "pages": {"pages": "write", "id-token": "write"}})
-    equal(jobs["pages"]["needs"], ["docs", "readme", "test"])
-    equal((jobs["publish"]["needs"], jobs["build"]["needs"]), ("build", ["readme", "test"]))
+    equal(jobs["pages"]["needs"], ["docs", "readme", "gcc", "test"])
+    equal((jobs["publish"]["needs"], jobs["build"]["needs"]), ("build", ["readme", "gcc", "test"]))
     checkouts = {name: step["with"]["persist-credentials"] for name, job in jobs.items() for step in job["steps"]
                  if step.get("uses", "").startswith("actions/checkout@")}
-    equal(checkouts, {"readme": False, "plan": False, "test": False, "docs": False, "build": False})
+    equal(checkouts, {"readme": False, "gcc": False, "plan": False, "test": False, "docs": False, "build": False})
 
 
 @test
