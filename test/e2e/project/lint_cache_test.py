@@ -20,7 +20,7 @@ CACHE = scratch("cache")
 
 def lint(changed: str = "", old: str = "", new: str = "", **env: str) -> tuple[int, str]:
     """Lints a new checkout with one replacement in one file. Returns the exit status and the counts of clang-tidy."""
-    which("clang-tidy")
+    which("clang-tidy-22")
     tree = Path(scratch("tree"))
     for name, text in FILES.items():
         (tree / name).parent.mkdir(exist_ok=True)
@@ -29,7 +29,7 @@ def lint(changed: str = "", old: str = "", new: str = "", **env: str) -> tuple[i
                    capture_output=True, check=True)
     done = subprocess.run([which("python3.15"), f"{ROOT}/tools/lint-new", "build"], cwd=tree, stdout=subprocess.PIPE, text=True,
                           env=dict(os.environ, XDG_CACHE_HOME=CACHE, **env), check=False)
-    return done.returncode, re.findall(r"^clang-tidy: 1 checks, (.*)", done.stdout, re.M)[0]
+    return done.returncode, re.findall(r"^clang-tidy-22: 1 checks, (.*)", done.stdout, re.M)[0]
 
 
 @test
@@ -44,8 +44,8 @@ def a_changed_header_flag_configuration_or_linter_is_checked_again() -> None:
     equal(lint("a.h", "1.0", "1"), FAILED)
     equal(lint("build/build.ninja", "-MD", "-MD -DONE=1"), FAILED)
     equal(lint(".clang-tidy", "integer-division", "*"), PASSED)
-    newer = Path(scratch("bin"), "clang-tidy")
-    newer.write_text(f'#!/bin/sh\necho newer\nexec {shutil.which("clang-tidy")} "$@"\n')
+    newer = Path(scratch("bin"), "clang-tidy-22")
+    newer.write_text(f'#!/bin/sh\necho newer\nexec {shutil.which("clang-tidy-22")} "$@"\n')
     newer.chmod(0o755)
     equal(lint(PATH=f"{newer.parent}:{os.environ['PATH']}"), PASSED)
 
