@@ -31,12 +31,13 @@ etcdclient_lib = shared_library('etcdclient', etcdclient_sources, include_direct
 # so that a program may have an `arena` or a `map` of its own.
 etcdclient_own = static_library('etcdclient-own', etcdclient_sources, include_directories: inc,
   dependencies: [client_dep, proto_dep, threads_dep])
+# Users link the library with any compiler, so it must contain no LTO bytecode.
+lto_to_machine_code = cc.get_id() == 'gcc' ? '-flinker-output=nolto-rel' : '-flto'
 etcdclient_static = custom_target('etcdclient-static',
   input: [etcdclient_own, client_lib, net_lib, codec_lib, env_lib, base_lib, proto_lib],
   output: 'libetcdclient.a',
   command: [files('../../tools/one-object'), '@OUTPUT@', 'etcd_[!_]*', '@INPUT@', '--',
-            cc.cmd_array(),
-            get_option('b_lto') and cc.get_id() == 'gcc' ? ['-flinker-output=nolto-rel'] : []],
+            cc.cmd_array(), get_option('b_lto') ? lto_to_machine_code : []],
   build_by_default: true, install: true, install_dir: get_option('libdir'))
 etcdclient_dep = declare_dependency(link_with: etcdclient_lib, include_directories: '.')
 # For projects that have this one as a Meson subproject: dependency('etcdclient').

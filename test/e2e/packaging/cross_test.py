@@ -15,7 +15,8 @@ def build(arch: str) -> str:
     if os.environ.get("ETCDC_LONG", "0") in ("", "0"):
         raise Skip(LONG_ONLY)
     which(f"qemu-{MACHINES[arch]}-static")
-    which(f"{MACHINES[arch]}-linux-gnu-gcc")
+    which(f"{MACHINES[arch]}-linux-gnu-ld")
+    which("clang-22")
     subprocess.run([f"{ROOT}/tools/sysroot", arch], check=True)
     place, root = f"{ROOT}/build/cross-{arch}", f"{ROOT}/build/sysroot-{arch}"
     if not os.path.exists(f"{place}/build.ninja"):
