@@ -26,7 +26,11 @@ struct search {
 /* ---- one path -------------------------------------------------------------------------------- */
 
 /* Replaces OpenSSL's choice of issuers. It does not replace the check of the signature. */
+#if OPENSSL_VERSION_MAJOR >= 4
+static int is_next_in_path(X509_STORE_CTX *ctx, const X509 *cert, const X509 *issuer)
+#else
 static int is_next_in_path(X509_STORE_CTX *ctx, X509 *cert, X509 *issuer)
+#endif
 {
     const STACK_OF(X509) *path = X509_STORE_CTX_get_app_data(ctx);
     for (int i = 0; i + 1 < sk_X509_num(path); i++) {
@@ -62,10 +66,14 @@ static X509 *normalize(X509 *cert, bool is_anchor)
         return X509_up_ref(cert) == 1 ? cert : NULL;
     }
     X509 *copy = X509_dup(cert);
-    if (copy == NULL ||
-        (changes_subject &&
-         X509_NAME_add_entry_by_NID(X509_get_subject_name(copy), NID_description, MBSTRING_ASC,
-                                    (const unsigned char *)"issued", -1, -1, 0) != 1)) {
+    if (copy == NULL) {
+        return NULL;
+    }
+    /* X509_set_subject_name() would discard the original encoding. */
+    X509_NAME *subject = (void *)(uintptr_t)X509_get_subject_name(copy);
+    if (changes_subject &&
+        X509_NAME_add_entry_by_NID(subject, NID_description, MBSTRING_ASC,
+                                   (const unsigned char *)"issued", -1, -1, 0) != 1) {
         X509_free(copy);
         return NULL;
     }
@@ -159,8 +167,8 @@ static bool has_subject(const X509 *cert, const X509_NAME *name)
 /* Returns true if the subjects and the subject alternative names are equal. */
 static bool has_same_names(const X509 *a, const X509 *b)
 {
-    X509_EXTENSION *left = X509_get_ext(a, X509_get_ext_by_NID(a, NID_subject_alt_name, -1));
-    X509_EXTENSION *right = X509_get_ext(b, X509_get_ext_by_NID(b, NID_subject_alt_name, -1));
+    auto left = X509_get_ext(a, X509_get_ext_by_NID(a, NID_subject_alt_name, -1));
+    auto right = X509_get_ext(b, X509_get_ext_by_NID(b, NID_subject_alt_name, -1));
     if (!has_subject(a, X509_get_subject_name(b)) || (left == NULL) != (right == NULL)) {
         return false;
     }

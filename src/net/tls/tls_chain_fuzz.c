@@ -104,10 +104,13 @@ static EVP_PKEY *get_key(unsigned number)
     return keys[number];
 }
 
-static void set_name(X509_NAME *name, unsigned number)
+static void set_name(X509 *cert, typeof(X509_set_subject_name) *set, unsigned number)
 {
+    X509_NAME *name = X509_NAME_new();
     const uint8_t text[] = {(uint8_t)('a' + number), 0};
     X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, text, -1, -1, 0);
+    set(cert, name);
+    X509_NAME_free(name);
 }
 
 static void add_extension(X509 *cert, int nid, bool is_critical, struct slice value)
@@ -126,8 +129,8 @@ static X509 *make_certificate(const struct spec *spec, size_t serial)
     X509 *cert = X509_new();
     X509_set_version(cert, X509_VERSION_3);
     ASN1_INTEGER_set(X509_get_serialNumber(cert), (long)serial);
-    set_name(X509_get_subject_name(cert), spec->subject);
-    set_name(X509_get_issuer_name(cert), spec->issuer);
+    set_name(cert, X509_set_subject_name, spec->subject);
+    set_name(cert, X509_set_issuer_name, spec->issuer);
     ASN1_TIME_set_string(X509_getm_notBefore(cert), "000101000000Z");
     ASN1_TIME_set_string(X509_getm_notAfter(cert),
                          spec->is_expired ? "010101000000Z" : "99991231235959Z");

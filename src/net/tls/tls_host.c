@@ -7,13 +7,14 @@
 #include <openssl/ssl.h>
 #include <stdatomic.h>
 
-/* After this time the cleanup proceeds anyway: in a forked child, the threads that it waits for do not exist. */
-#define CLEANUP_WAIT_MS 2000
-
 static CRYPTO_ONCE attach_once = CRYPTO_ONCE_STATIC_INIT;
 static atomic_bool is_attached;
 static atomic_bool is_shut_down;
 static atomic_uint operation_count; /* operations between tls_host_enter() and tls_host_leave() */
+
+#if OPENSSL_VERSION_MAJOR < 4
+/* After this time the cleanup proceeds anyway: in a forked child, the threads that it waits for do not exist. */
+#define CLEANUP_WAIT_MS 2000
 
 /* Runs at the start of OpenSSL's cleanup: refuses new operations, and waits for those in progress. */
 static void await_operations(void)
@@ -23,6 +24,7 @@ static void await_operations(void)
         posix_sleep_ms(1);
     }
 }
+#endif
 
 static void attach(void)
 {
@@ -30,7 +32,9 @@ static void attach(void)
     posix_pin_module(); /* The host must not unload the handler that is registered below. */
     /* Handlers run in reverse order, so libssl has to register its own first. */
     (void)OPENSSL_init_ssl(0, NULL);
+#if OPENSSL_VERSION_MAJOR < 4
     (void)OPENSSL_atexit(await_operations);
+#endif
     atomic_store(&is_attached, true);
 }
 

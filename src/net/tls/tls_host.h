@@ -9,6 +9,8 @@
  *       tls_host_leave();
  *   }
  *
+ * OpenSSL 4 frees nothing at exit, so operations never fail there.
+ *
  * Threads: any. */
 #ifndef NET_TLS_HOST_H
 #define NET_TLS_HOST_H

@@ -143,7 +143,7 @@ bool tls__matches_host(const X509 *cert, const char *host)
 
 bool tls__common_name(const X509 *cert, struct buf *out)
 {
-    X509_NAME *subject = X509_get_subject_name(cert);
+    const X509_NAME *subject = X509_get_subject_name(cert);
     int last_index = -1;
     for (int next = -1; (next = X509_NAME_get_index_by_NID(subject, NID_commonName, next)) >= 0;) {
         last_index = next;

@@ -79,7 +79,7 @@ static bool is_handled_by_go(const X509 *cert, int nid)
 static int check_extensions(const X509 *cert)
 {
     for (int i = 0; i < X509_get_ext_count(cert); i++) {
-        X509_EXTENSION *extension = X509_get_ext(cert, i);
+        auto extension = X509_get_ext(cert, i); /* const since OpenSSL 4 */
         const ASN1_OBJECT *id = X509_EXTENSION_get_object(extension);
         if (X509_get_ext_by_OBJ(cert, id, i) >= 0) {
             return X509_V_ERR_INVALID_EXTENSION;

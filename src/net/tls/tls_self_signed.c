@@ -40,7 +40,7 @@ static void add_extension(X509 *cert, int kind, const char *value)
 static X509 *make_certificate(EVP_PKEY *key, const char *names, unsigned years, wall_ns now)
 {
     X509 *cert = X509_new();
-    X509_NAME *name = X509_get_subject_name(cert);
+    X509_NAME *name = X509_NAME_new();
     uint8_t serial[SERIAL_LEN];
     time_t from = (time_t)(now / (wall_ns)NS_PER_SEC);
     RAND_bytes(serial, sizeof(serial));
@@ -52,7 +52,9 @@ static X509 *make_certificate(EVP_PKEY *key, const char *names, unsigned years, 
     X509_time_adj_ex(X509_getm_notBefore(cert), 0, 0, &from);
     X509_time_adj_ex(X509_getm_notAfter(cert), (int)years * 365, 0, &from);
     X509_NAME_add_entry_by_txt(name, "O", MBSTRING_ASC, (const unsigned char *)"etcd", -1, -1, 0);
+    X509_set_subject_name(cert, name);
     X509_set_issuer_name(cert, name);
+    X509_NAME_free(name);
     X509_set_pubkey(cert, key);
     add_extension(cert, NID_basic_constraints, "critical,CA:FALSE");
     add_extension(cert, NID_key_usage, "critical,digitalSignature,keyEncipherment");
