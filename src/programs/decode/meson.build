@@ -1,7 +1,4 @@
 # decode: stored values as text for people, and their differences.
-kubernetes_schema = custom_target('kubernetes-schema', input: 'kubernetes_schema.txt', output: 'schema.c',
-  command: [find_program('python3'), files('pack_schema.py'), '@INPUT@', '@OUTPUT@'])
-
 decode_lib = static_library('decode', files(
   'cbor.c',
   'compare.c',
@@ -10,10 +7,11 @@ decode_lib = static_library('decode', files(
   'line_diff.c',
   'metadata.c',
   'protobuf.c',
+  'schema.c',
   'secrets.c',
   'tree.c',
   'yaml.c',
-), kubernetes_schema, include_directories: inc)
+), include_directories: inc)
 decode_dep = declare_dependency(link_with: decode_lib, dependencies: [codec_dep, m_dep])
 
 units += [

@@ -187,7 +187,7 @@ static struct node *read_message(struct tree *tree, const struct schema_message 
     struct node *map = tree_node(tree, NODE_MAP, SLICE_EMPTY);
     read_fields(tree, map, "", schema, message, depth);
     tree_finish_map(tree, map);
-    if (schema->count != 1 || (schema_fields[schema->first].flags & SCHEMA_UNWRAP) == 0) {
+    if (schema->count != 1 || (schema->fields[0].flags & SCHEMA_UNWRAP) == 0) {
         return map;
     }
     if (map->first == NULL) {
@@ -209,7 +209,7 @@ static struct node *read_value(struct tree *tree, const struct schema_field *spe
     if (field->type != (is_varint(spec) ? PBWIRE_VARINT : PBWIRE_BYTES)) {
         return NULL;
     }
-    switch ((enum schema_type)spec->type) {
+    switch (spec->type) {
     case SCHEMA_BOOL:
         return tree_node(tree, NODE_LITERAL, slice_str(field->value != 0 ? "true" : "false"));
     case SCHEMA_INT32:
@@ -221,7 +221,7 @@ static struct node *read_value(struct tree *tree, const struct schema_field *spe
     case SCHEMA_BYTES:
         return tree_node(tree, NODE_BYTES, field->bytes);
     case SCHEMA_MESSAGE:
-        return read_message(tree, &schema_messages[spec->message], field->bytes, depth);
+        return read_message(tree, spec->message, field->bytes, depth);
     case SCHEMA_TIME:
     case SCHEMA_MICROTIME:
         return read_time(tree, field->bytes, spec->type == SCHEMA_MICROTIME);
@@ -261,7 +261,6 @@ static struct node *read_map_entry(struct tree *tree, const struct schema_field 
 static bool add_known(struct tree *tree, struct node *map, const struct schema_field *spec,
                       const struct pbwire_field *field, unsigned depth, struct node **field_node)
 {
-    struct slice name = slice_str(schema_names + spec->name);
     struct slice key = SLICE_EMPTY;
     bool is_map = (spec->flags & SCHEMA_MAP) != 0;
     struct node *node = is_map ? read_map_entry(tree, spec, field, depth + 1, &key)
@@ -272,7 +271,7 @@ static bool add_known(struct tree *tree, struct node *map, const struct schema_f
     if (is_map || (spec->flags & SCHEMA_REPEATED) != 0) {
         if (*field_node == NULL) {
             *field_node = tree_node(tree, is_map ? NODE_MAP : NODE_LIST, SLICE_EMPTY);
-            tree_append(map, name, *field_node);
+            tree_append(map, spec->name, *field_node);
         }
         tree_append(*field_node, key, node);
         return true;
@@ -281,7 +280,7 @@ static bool add_known(struct tree *tree, struct node *map, const struct schema_f
         (is_varint(spec) ? field->value == 0 : field->bytes.len == 0)) {
         node->type = NODE_ABSENT;
     }
-    tree_append(map, name, node);
+    tree_append(map, spec->name, node);
     *field_node = node;
     return true;
 }
@@ -291,7 +290,7 @@ static bool add_known(struct tree *tree, struct node *map, const struct schema_f
 static void read_fields(struct tree *tree, struct node *map, const char *prefix,
                         const struct schema_message *schema, struct slice message, unsigned depth)
 {
-    const struct schema_field *specs = &schema_fields[schema->first];
+    const struct schema_field *specs = schema->fields;
     struct node *field_nodes[SCHEMA_FIELDS_MAX] = {0};
     struct iter iter = {.rest = message};
     const struct pbwire_field *field = &iter.field;
@@ -304,7 +303,7 @@ static void read_fields(struct tree *tree, struct node *map, const char *prefix,
         if (is_inline && field->type == PBWIRE_BYTES) {
             tree->node_count++; /* The prefix takes memory, like a node. */
             read_fields(tree, map, arena_printf(&tree->arena, "%s%u.", prefix, field->number),
-                        &schema_messages[specs[i].message], field->bytes, depth + 1);
+                        specs[i].message, field->bytes, depth + 1);
         } else if (i == schema->count ||
                    !add_known(tree, map, &specs[i], field, depth, &field_nodes[i])) {
             tree->is_malformed = tree->is_malformed || i < schema->count;
@@ -321,20 +320,9 @@ static void read_fields(struct tree *tree, struct node *map, const char *prefix,
         if (field_nodes[i] != NULL && (specs[i].flags & SCHEMA_MAP) != 0) {
             tree_finish_map(tree, field_nodes[i]);
         } else if (field_nodes[i] == NULL && (specs[i].flags & SCHEMA_NULL_IF_ABSENT) != 0) {
-            tree_append(map, slice_str(schema_names + specs[i].name), null_node(tree));
+            tree_append(map, specs[i].name, null_node(tree));
         }
     }
-}
-
-static const struct schema_message *find_kind(struct slice api_version, struct slice kind)
-{
-    for (size_t i = 0; i < schema_kind_count; i++) {
-        if (slice_eq_str(kind, schema_names + schema_kinds[i].kind) &&
-            slice_eq_str(api_version, schema_names + schema_kinds[i].api_version)) {
-            return &schema_messages[schema_kinds[i].message];
-        }
-    }
-    return NULL;
 }
 
 struct node *tree_from_protobuf(struct tree *tree, struct slice value)
@@ -354,10 +342,10 @@ struct node *tree_from_protobuf(struct tree *tree, struct slice value)
             return NULL;
         }
     } else {
-        const struct schema_message *schema = find_kind(type[0].bytes, type[1].bytes);
+        const struct schema_message *schema = schema_find_kind(type[0].bytes, type[1].bytes);
         if (schema == NULL) {
             /* By convention, field 1 of every stored kind is its metadata. */
-            schema = find_kind(SLICE("meta.k8s.io/v1"), SLICE("PartialObjectMetadata"));
+            schema = schema_find_kind(SLICE("meta.k8s.io/v1"), SLICE("PartialObjectMetadata"));
             ASSERT(schema != NULL);
             tree->is_unknown_kind = true;
         }

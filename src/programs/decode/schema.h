@@ -1,7 +1,9 @@
 /* The field names, numbers and types of Kubernetes' built-in kinds.
  *
- * The build generates these arrays from kubernetes_schema.txt, which tools/kubernetes-schema writes.
- * They refer to each other by index, so they need no relocation when a program starts. */
+ * The first lookup parses the embedded kubernetes_schema.txt, which tools/kubernetes-schema writes.
+ *
+ * Ownership: the results are immutable, and live until the process exits.
+ * Threads:   any. */
 #ifndef DECODE_SCHEMA_H
 #define DECODE_SCHEMA_H
 
@@ -35,28 +37,22 @@ enum schema_flags {
 };
 
 struct schema_field {
-    uint16_t number;
-    uint16_t name;    /* offset in schema_names */
-    uint16_t message; /* index in schema_messages, for SCHEMA_MESSAGE */
-    uint8_t type;     /* enum schema_type */
-    uint8_t flags;    /* enum schema_flags */
+    uint32_t number;
+    enum schema_type type;
+    unsigned flags;                       /* enum schema_flags */
+    struct slice name;                    /* in JSON */
+    const struct schema_message *message; /* only for SCHEMA_MESSAGE */
 };
 
 struct schema_message {
-    uint16_t first; /* index in schema_fields */
-    uint16_t count;
+    struct slice package;
+    struct slice name;
+    struct slice api_version; /* empty unless the message is a kind */
+    const struct schema_field *fields;
+    size_t count;
 };
 
-struct schema_kind {
-    uint16_t kind;        /* offset in schema_names */
-    uint16_t api_version; /* offset in schema_names */
-    uint16_t message;     /* index in schema_messages */
-};
-
-extern const char schema_names[]; /* NUL-terminated strings */
-extern const struct schema_field schema_fields[];
-extern const struct schema_message schema_messages[];
-extern const struct schema_kind schema_kinds[];
-extern const size_t schema_kind_count;
+/* Returns nullptr if the kind is not built in. */
+const struct schema_message *schema_find_kind(struct slice api_version, struct slice kind);
 
 #endif

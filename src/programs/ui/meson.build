@@ -1,9 +1,6 @@
-subdir('page')
-ui_page_files = custom_target('ui-page', input: ui_page, output: 'page_files.c',
-  command: [find_program('python3'), files('pack_page.py'), '@OUTPUT@', '@INPUT@'])
-
 ui_lib = static_library('ui', files(
   'decode.c',
+  'files.c',
   'forward.c',
   'guard.c',
   'loads.c',
@@ -13,7 +10,7 @@ ui_lib = static_library('ui', files(
   'search.c',
   'ui.c',
   'undo.c',
-), ui_page_files, include_directories: inc, dependencies: [proto_dep])
+), include_directories: inc, dependencies: [proto_dep])
 
 ui_dep = declare_dependency(link_with: ui_lib, dependencies: [client_dep, decode_dep, diagnosis_dep, search_dep, undo_dep])
 

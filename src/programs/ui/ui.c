@@ -9,6 +9,7 @@
 #include "codec/proto/pb.h"
 #include "net/tls/tls.h"
 #include "programs/ui/decode.h"
+#include "programs/ui/files.h"
 #include "programs/ui/members.h"
 #include "programs/ui/scrape.h"
 #include "programs/ui/search.h"
@@ -91,37 +92,28 @@ void ui__reply_json(struct ui *ui, struct http_request *request, struct slice js
 
 /* ---- static files ---------------------------------------------------------------------------- */
 
-static const struct ui_file *file_named(struct slice name)
-{
-    for (size_t i = 0; i < ui_file_count; i++) {
-        if (slice_eq_str(name, ui_files[i].name)) {
-            return &ui_files[i];
-        }
-    }
-    return NULL;
-}
-
-/* Returns the static file that is served at `path`, or NULL. */
-static const struct ui_file *file_at(struct slice path)
+/* Returns false if no static file is served at `path`. */
+static bool find_file(struct slice path, struct ui_file *out)
 {
     const struct slice directory = SLICE("/ui/");
     if (slice_eq_str(path, "/")) {
-        return file_named(SLICE("index.html"));
+        return ui_file_find(SLICE("index.html"), out);
     }
-    return slice_starts(path, directory) ? file_named(slice_skip(path, directory.len)) : NULL;
+    return slice_starts(path, directory) && ui_file_find(slice_skip(path, directory.len), out);
 }
 
 static void serve_file(struct ui *ui, struct http_request *request, const struct ui_file *file)
 {
-    struct slice cached_tag;
+ struct slice cached_tag;
+    struct buf etag = {};
+    ui_file_append_etag(file, &etag);
     const struct http_field fields[] = {
         {SLICE("Content-Type"), slice_str(file->type)},
-        {SLICE("ETag"), slice_str(file->tag)},
+        {SLICE("ETag"), buf_slice(&etag)},
     };
-    bool is_cached =
-        http_header(request, "If-None-Match", &cached_tag) && slice_eq_str(cached_tag, file->tag);
-    ui__reply(ui, request, is_cached ? 304 : 200, fields, ARRAY_LEN(fields),
-              is_cached ? SLICE_EMPTY : slice_of(file->data, file->len));
+ bool is_cached = http_header(request, "If-None-Match", &cached_tag) && slice_eq(cached_tag, buf_slice(&etag));
+    ui__reply(ui, request, is_cached ? 304 : 200, fields, ARRAY_LEN(fields), is_cached ? SLICE_EMPTY : slice_str(file->text));
+    buf_fini(&etag);
 }
 
 /* ---- /ui/info ----------------------------------------------------------------------------------- */
@@ -187,16 +179,17 @@ static void begin_session(struct ui *ui, struct http_request *request)
 {
     static const char meta_prefix[] = "<meta name=\"session\" content=\"";
     struct arena *arena = http_arena(request);
-    const struct ui_file *file = file_at(SLICE("/"));
-    ASSERT(file != NULL);
-    const char *html = arena_strndup(arena, file->data, file->len);
+ struct ui_file file;
+    bool is_found = find_file(SLICE("/"), &file);
+    ASSERT(is_found);
+    const char *html = file.text;
     const char *rest = strstr(html, meta_prefix);
     ASSERT(rest != NULL);
     rest += strlen(meta_prefix);
     const char *body =
         arena_printf(arena, "%.*s%s%s", (int)(rest - html), html, ui->guard.session, rest);
     const struct http_field fields[] = {
-        {SLICE("Content-Type"), slice_str(file->type)},
+        {SLICE("Content-Type"), slice_str(file.type)},
         {SLICE(GUARD_SESSION_HEADER), slice_str(ui->guard.session)},
     };
     ui__reply(ui, request, 200, fields, ARRAY_LEN(fields), slice_str(body));
@@ -264,7 +257,7 @@ static bool authorize(struct ui *ui, struct http_request *request, bool is_entry
 static void route(struct ui *ui, struct http_request *request)
 {
     struct slice path = http_path(request);
-    const struct ui_file *file = file_at(path);
+    struct ui_file file;
     if (slice_starts(path, SLICE("/v3/")) && !gateway_is_upgrade(request)) {
         ui__call(ui, request);
     } else if (slice_eq_str(path, "/ui/decode") && slice_eq_str(http_method(request), "POST")) {
@@ -280,8 +273,8 @@ static void route(struct ui *ui, struct http_request *request)
         gateway_serve(&ui->gateway, request, &method_get(METHOD_WATCH)->spec);
     } else if (!is_get_or_head(request) || gateway_is_upgrade(request)) {
         gateway_refuse(&ui->gateway, request, GRPC_UNIMPLEMENTED, "Method Not Allowed");
-    } else if (file != NULL) {
-        serve_file(ui, request, file);
+    } else if (find_file(path, &file)) {
+        serve_file(ui, request, &file);
     } else if (slice_eq_str(path, "/ui/info")) {
         serve_info(ui, request);
     } else if (slice_eq_str(path, "/ui/members")) {

@@ -31,17 +31,6 @@ struct ui {
     struct ui_undo *undo;
 };
 
-/* A static file of the web UI, compiled in from src/programs/ui/page. */
-struct ui_file {
-    const char *name; /* "main.js" */
-    const char *type;
-    const char *tag; /* for ETag; changes with the content */
-    const char *data;
-    size_t len;
-};
-extern const struct ui_file ui_files[];
-extern const size_t ui_file_count;
-
 /* ui.c: http_reply() and http_reply_begin() with the headers that every response has. */
 void ui__reply(void *ui, struct http_request *request, unsigned status,
                const struct http_field *fields, size_t count, struct slice body);

@@ -1,4 +1,5 @@
 """What `etcdctl ui` serves: the page's files, the JSON gateway in front of ours and of Go's servers, and refusals."""
+import hashlib
 import json
 import os
 import re
@@ -6,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import time
+from pathlib import Path
 from typing import Any
 
 from harness import ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, free_port, run, scratch, test, wait_until
@@ -90,6 +92,21 @@ def files_have_their_types_and_guarding_fields() -> None:
         for path in ("/ui/", "/ui/none.js", "/ui/../etcd", "/ui/%2e%2e/x", "/etc/passwd", "//", "/v3"):
             equal(ui.get(path)[0], 404, path)
         equal(ui.raw("POST", "/ui/info", ui.session, "{}")[0], 501)
+    server.stop()
+
+
+@test
+def each_embedded_file_equals_its_source_and_has_its_digest_as_etag() -> None:
+    page = Path(ROOT, "src/programs/ui/page")
+    manual = {path.name: path for section in ("deployment", "reference", "operations") for path in Path(ROOT, "docs", section).rglob("*.md")}
+    linked = [manual[name] for name in re.findall(r"'([\w-]+\.md)'", (page / "docs.js").read_text())]
+    assert linked
+    server = Server().start()
+    with Ui(endpoint(server)) as ui:
+        for path in [*(path for path in page.iterdir() if path.suffix in (".css", ".html", ".js")), *linked]:
+            status, fields, text = ui.get(f"/ui/{path.name}")
+            source = path.read_bytes()
+            equal((status, fields.get("ETag"), text), (200, f'"{hashlib.sha256(source).hexdigest()[:16]}"', source.decode()), path.name)
     server.stop()
 
 

@@ -4,7 +4,7 @@ import { getText } from './api.js';
 
 /** @typedef {import('./dom.js').Leaf} Leaf */
 
-/** The pages that are embedded in the binary. Keep the list in sync with meson.build. */
+/** The pages that are embedded in the binary. Keep the list in sync with ../files.c. */
 const PAGES = new Set([
   'authentication.md', 'configuration.md', 'database-space-exceeded.md', 'disk-space.md',
   'errors.md', 'hardware.md', 'limits.md', 'membership.md', 'monitoring.md', 'noisy-clients.md',
