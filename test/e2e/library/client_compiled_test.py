@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import time
 
-from harness import ROOT, Server, Skip, ctl, equal, run, scratch, test
+from harness import ROOT, Server, Skip, ctl, equal, run, scratch, test, which
 from client_common import installed, servers
 
 STRICT = ["-Wall", "-Wextra", "-Wpedantic", "-Wshadow", "-Wconversion", "-Werror"]
@@ -66,6 +66,29 @@ def the_first_programs_of_the_manual():
     ctl(server, "put", "user/ann", "1")
     for page, said in (("etcdclient.3", "hello\n"), ("etcdclient_async.3", "1 keys\n"), ("etcdclient_lock.3", "locked\n")):
         equal(output(of_the_manual(page, server), server), said, page)
+
+
+@test
+def the_headers_are_strict_c11_and_cpp17():
+    _, _, flags = installed()
+    for compiler, language, standard, header in (("cc", "c", "c11", "etcdclient.h"), ("c++", "c++", "c++17", "etcdclient.h"),
+                                                 ("c++", "c++", "c++17", "etcdclient.hpp")):
+        for program in {which(compiler), which(f"/usr/bin/{compiler}")}:
+            subprocess.run([program, f"-std={standard}", *STRICT, *flags("--cflags"), "-fsyntax-only", "-x", language, "-"],
+                           input=f"#include <{header}>\n#include <etcdclient_version.h>\n", text=True, check=True)
+
+
+@test
+def the_distributions_own_gcc_links_the_static_library():
+    """Debian's GCC is older than the compiler of the library. Without its LTO plugin, the linker accepts only machine code."""
+    _, _, flags = installed()
+    libraries = ["-l:libetcdclient.a" if word == "-letcdclient" else word for word in flags("--libs", "--static")]
+    program = os.path.join(scratch("static"), "queue")
+    subprocess.run([which("/usr/bin/gcc"), "-std=gnu11", "-fno-lto", "-fno-use-linker-plugin", f"{ROOT}/examples/library/queue.c",
+                    *flags("--cflags"), *libraries, "-o", program], check=True)
+    server = Server().start()
+    output((program, {}), server, "add", "first")
+    equal(output((program, {}), server, "take"), "first\n")
 
 
 LEFT_OPEN = r"""
