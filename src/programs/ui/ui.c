@@ -104,15 +104,17 @@ static bool find_file(struct slice path, struct ui_file *out)
 
 static void serve_file(struct ui *ui, struct http_request *request, const struct ui_file *file)
 {
- struct slice cached_tag;
+    struct slice cached_tag;
     struct buf etag = {};
     ui_file_append_etag(file, &etag);
     const struct http_field fields[] = {
         {SLICE("Content-Type"), slice_str(file->type)},
         {SLICE("ETag"), buf_slice(&etag)},
     };
- bool is_cached = http_header(request, "If-None-Match", &cached_tag) && slice_eq(cached_tag, buf_slice(&etag));
-    ui__reply(ui, request, is_cached ? 304 : 200, fields, ARRAY_LEN(fields), is_cached ? SLICE_EMPTY : slice_str(file->text));
+    bool is_cached = http_header(request, "If-None-Match", &cached_tag) &&
+                     slice_eq(cached_tag, buf_slice(&etag));
+    ui__reply(ui, request, is_cached ? 304 : 200, fields, ARRAY_LEN(fields),
+              is_cached ? SLICE_EMPTY : slice_str(file->text));
     buf_fini(&etag);
 }
 
@@ -179,7 +181,7 @@ static void begin_session(struct ui *ui, struct http_request *request)
 {
     static const char meta_prefix[] = "<meta name=\"session\" content=\"";
     struct arena *arena = http_arena(request);
- struct ui_file file;
+    struct ui_file file;
     bool is_found = find_file(SLICE("/"), &file);
     ASSERT(is_found);
     const char *html = file.text;
@@ -216,7 +218,7 @@ static bool authorize(struct ui *ui, struct http_request *request, bool is_entry
         .site = header_or_empty(request, "Sec-Fetch-Site"),
         .session = session_of(request),
         .is_entry_page = is_entry_page,
-        .is_static = is_get_or_head(request) && file_at(http_path(request)) != NULL,
+        .is_static = is_get_or_head(request) && find_file(http_path(request), &(struct ui_file){}),
     };
     if (is_entry_page) {
         http_query_get(http_query(request), "token", 0, http_arena(request), &guarded.token);
