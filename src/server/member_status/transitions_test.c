@@ -35,7 +35,7 @@ static const struct {
     [EVIDENCE_LAG] = {".......", "....", "bbbb."},
 };
 
-enum { STATES = PHASE_COUNT * DATA_COUNT * SERVICE_COUNT };
+enum { STATES = (int)PHASE_COUNT * (int)DATA_COUNT * (int)SERVICE_COUNT };
 
 static struct member_state state_at(unsigned at)
 {
