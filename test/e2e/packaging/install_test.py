@@ -66,7 +66,7 @@ def a_build_directory_replaces_an_older_compiler_and_keeps_a_supported_one():
 
     def build(command, **variables):
         """Returns the exit status of the program, which is 1 if the older compiler has built it."""
-        subprocess.run(f"{command} && ninja -C build", shell=True, cwd=tree, env=inherited | variables, stdout=subprocess.DEVNULL, check=True)
+        subprocess.run(f"{command} && ninja -C build", shell=True, cwd=tree, env=inherited | variables, capture_output=True, check=True)
         return subprocess.run([tree / "build/a"], check=False).returncode
 
     equal(build("meson setup build -Db_lto=false", CC=f"{older_compiler()}/cc"), 1)
