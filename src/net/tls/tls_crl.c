@@ -105,12 +105,30 @@ FALLIBLE tls__add_crls(X509_STORE *store, struct slice text, const char *path, s
     return count > 0 ? ERR_OK : errf(why, ERR_INVALID, "%s: x509: malformed crl", path);
 }
 
+STACK_OF(X509_OBJECT) * tls__store_objects(X509_STORE *store)
+{
+#if OPENSSL_VERSION_MAJOR >= 4
+    STACK_OF(X509_OBJECT) *objects = X509_STORE_get1_objects(store);
+    ASSERT(objects != nullptr); /* A failed allocation must not admit a revoked certificate. */
+    return objects;
+#else
+    return X509_STORE_get0_objects(store);
+#endif
+}
+
+void tls__release_objects([[maybe_unused]] STACK_OF(X509_OBJECT) * objects)
+{
+#if OPENSSL_VERSION_MAJOR >= 4
+    sk_X509_OBJECT_pop_free(objects, X509_OBJECT_free);
+#endif
+}
+
 /* Serial numbers are unique only within a CA, so where the file has a CRL of the certificate's
  * issuer, the lists of other CAs do not apply. Otherwise the serial number alone decides, as in
  * upstream etcd. */
 bool tls__is_revoked(X509_STORE *store, X509 *cert)
 {
-    STACK_OF(X509_OBJECT) *objects = X509_STORE_get0_objects(store);
+    STACK_OF(X509_OBJECT) *objects = tls__store_objects(store);
     bool has_issuer = false;
     bool has_serial = false;
     for (int i = 0; i < sk_X509_OBJECT_num(objects); i++) {
@@ -120,10 +138,12 @@ bool tls__is_revoked(X509_STORE *store, X509 *cert)
             continue;
         }
         if (X509_CRL_get0_by_cert(crl, &found, cert) == 1) {
+            tls__release_objects(objects);
             return true;
         }
         has_issuer |= X509_NAME_cmp(X509_CRL_get_issuer(crl), X509_get_issuer_name(cert)) == 0;
         has_serial |= X509_CRL_get0_by_serial(crl, &found, X509_get_serialNumber(cert)) == 1;
     }
+    tls__release_objects(objects);
     return has_serial && !has_issuer;
 }

@@ -65,7 +65,7 @@ static const struct known *get_known(void)
 /* A preceding DER list may claim the known one as part of a field, such as its signature. */
 static bool is_inside_another(X509_STORE *store)
 {
-    STACK_OF(X509_OBJECT) *objects = X509_STORE_get0_objects(store);
+    STACK_OF(X509_OBJECT) *objects = tls__store_objects(store);
     bool is_inside = false;
     for (int i = 0; i < sk_X509_OBJECT_num(objects) && !is_inside; i++) {
         uint8_t *der = NULL;
@@ -75,6 +75,7 @@ static bool is_inside_another(X509_STORE *store)
                                 memmem(der, (size_t)len, "\n0", 2) != NULL || der[len - 1] == '\n');
         OPENSSL_free(der);
     }
+    tls__release_objects(objects);
     return is_inside;
 }
 

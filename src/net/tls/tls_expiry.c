@@ -84,18 +84,13 @@ static void list_file(const struct source *source, enum tls_file file, struct bu
         }
         return;
     }
-    /* Lock the store, because handshakes on other threads sort its objects. */
-    X509_STORE *store = SSL_CTX_get_cert_store(tls->context);
-    X509_STORE_lock(store);
-    const STACK_OF(X509_OBJECT) *objects = X509_STORE_get0_objects(store);
-    for (int i = 0; i < sk_X509_OBJECT_num(objects); i++) {
-        const X509 *cert = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(objects, i));
-        if (cert != NULL) {
-            describe(cert, &entry);
-            buf_append(out, &entry, sizeof(entry));
-        }
+    STACK_OF(X509) *certs = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(tls->context));
+    ASSERT(certs != nullptr); /* Only an allocation can fail. */
+    for (int i = 0; i < sk_X509_num(certs); i++) {
+        describe(sk_X509_value(certs, i), &entry);
+        buf_append(out, &entry, sizeof(entry));
     }
-    X509_STORE_unlock(store);
+    sk_X509_pop_free(certs, X509_free);
 }
 
 static const struct certificate *certificates_of(const struct buf *list, size_t *count_out)

@@ -137,6 +137,10 @@ void tls__add_system_cas(struct disk *disk, X509_STORE *store);
  * holds them for tls__is_revoked(). ERR_INVALID: the file has no CRL, or a malformed one. */
 FALLIBLE tls__add_crls(X509_STORE *store, struct slice text, const char *path, struct errbuf *why);
 bool tls__is_revoked(X509_STORE *store, X509 *cert);
+/* Returns the certificates and CRLs of the store, until tls__release_objects(). OpenSSL 3.0 offers
+ * only the store's own list, and OpenSSL 4 only a copy. */
+STACK_OF(X509_OBJECT) * tls__store_objects(X509_STORE *store);
+void tls__release_objects(STACK_OF(X509_OBJECT) * objects);
 
 /* tls_names.c: returns true if `host` is an IP address. */
 bool tls__is_address(const char *host);
