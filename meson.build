@@ -44,6 +44,8 @@ endif
 # Tests stop at the first report anyway, and checks that cannot continue compile a quarter faster.
 if get_option('b_sanitize').contains('undefined')
   add_project_arguments('-fno-sanitize-recover=all', language: 'c')
+  # The code that protobuf-c generates casts the types of functions, which only clang checks.
+  add_project_arguments(cc.get_supported_arguments('-fno-sanitize=function'), language: 'c')
 endif
 
 if get_option('failpoints')
