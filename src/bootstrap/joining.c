@@ -106,7 +106,7 @@ static const struct url_map_entry *claim_matching_entry(struct joining *joining,
                                                         bool *is_matched, const char **reason)
 {
     for (size_t i = 0; i < joining->map.count; i++) {
-        if (!is_matched[i] && same_urls_texts(urls, &joining->map.items[i].urls)) {
+        if (!is_matched[i] && same_urls_equal_as_text(urls, &joining->map.items[i].urls)) {
             is_matched[i] = true;
             return &joining->map.items[i];
         }
@@ -323,7 +323,7 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
     joining->url_comparer = (struct same_urls){.arena = &joining->arena,
                                                .resolver = env->resolver,
                                                .log = &joining->log,
-                                               .patience_s = SAME_URLS_PATIENCE_S};
+                                               .retry_budget_s = SAME_URLS_RETRY_BUDGET_S};
     if (joining_read_members(config, env->resolver, &joining->map, &joining->first_error) ==
         ERR_OK) {
         collect_other_urls(joining);

@@ -1,4 +1,5 @@
-/* Compression is in a file of its own, so that the client library, which only decompresses, needs no ISA-L. */
+/* gzip compression, with ISA-L for GZIP_FASTEST if the build has it, and otherwise with zlib. It is separate from
+ * gzip.c so that the client library, which only decompresses, needs no ISA-L. */
 #include "codec/gzip.h"
 
 #include "codec/gzip_priv.h"
@@ -8,7 +9,7 @@
 #endif
 
 struct gzip_writer {
-    struct isal_writer *isal; /* NULL: `z` is used. */
+    struct isal_writer *isal; /* NULL: zlib compresses, with the stream `z`. */
     z_stream z;
 };
 

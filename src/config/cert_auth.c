@@ -1,5 +1,14 @@
-/* Detects ports that are open by mistake: some flag, variable or key requires client certificates, but the effective
- * settings do not. */
+/* Detects ports that are open by mistake: some flag, variable or key requires client certificates, but the
+ * effective settings do not.
+ *
+ * A "requirement" is a setting that asks for client certificates: client-cert-auth, a CA file, or a list of allowed
+ * names. While the configuration loads, config__note_*() record requirements that the configuration file overrides
+ * or misspells. Then resolve_port() looks for these faults, in this order:
+ *
+ *   1. The only requirement is one that was overridden or misspelled.
+ *   2. The port has no TLS listener.
+ *   3. Auto-TLS discards the requirement.
+ *   4. Allowed names are set, but neither a CA file nor client-cert-auth. */
 #include "config/cert_auth.h"
 
 #include "base/edits.h"
@@ -8,16 +17,16 @@
 
 #include <strings.h>
 
-#define REQUIREMENTS 4
-#define CA_FILE 1 /* index of the CA file in port.rows */
+#define REQUIREMENT_COUNT 4
+#define CA_FILE_INDEX 1 /* index of the CA file in port.rows */
 
 static const struct port {
     const char *noun;
     const char *flag_prefix;
     const char *listen_flag;
-    const char *section;
-    /* The rows that require a certificate. Only the first two make a listener request one. */
-    const char *rows[REQUIREMENTS];
+    const char *section; /* in the configuration file */
+    /* The names of the requirements in the flag table. Only the first two make a listener request a certificate. */
+    const char *rows[REQUIREMENT_COUNT];
 } ports[CONFIG_PORT_COUNT] = {
     [CONFIG_PORT_CLIENT] = {"client",
                             "",
@@ -39,7 +48,7 @@ void config__note_overridden_cert_auth(struct config *config, const struct confi
                                        const char *name, const char *value)
 {
     for (size_t port = 0; port < CONFIG_PORT_COUNT; port++) {
-        for (size_t i = 0; i < REQUIREMENTS; i++) {
+        for (size_t i = 0; i < REQUIREMENT_COUNT; i++) {
             if (strcmp(row->name, ports[port].rows[i]) == 0 && value[0] != 0 &&
                 strcmp(value, "false") != 0) {
                 config->priv->ignored_cert_auth[port] = name;
@@ -48,6 +57,7 @@ void config__note_overridden_cert_auth(struct config *config, const struct confi
     }
 }
 
+/* Returns true if `key` names a requirement, allowing one typo per five characters. */
 static bool resembles_requirement(const char *key)
 {
     static const char *const names[] = {"client-cert-auth",
@@ -67,6 +77,7 @@ static bool resembles_requirement(const char *key)
     return false;
 }
 
+/* Returns true if the value looks as if it turns a setting on: true, a non-empty list, or other text than "off". */
 static bool is_enabled(const struct yaml_node *node)
 {
     static const char *const off[] = {"", "false", "no", "off", "0"};
@@ -88,10 +99,11 @@ void config__note_ignored_key(const struct config *config, const char *path,
 {
     const char *dot = strrchr(path, '.');
     const char *key = dot == NULL ? path : dot + 1;
+    /* The key is about the peer port if it or its section begins with "peer". Strip that prefix from the key. */
     bool has_prefix = strncasecmp(key, "peer", 4) == 0;
     bool is_peer = has_prefix || strncasecmp(path, "peer", 4) == 0;
     key += has_prefix ? 4 + strspn(key + 4, "-_") : 0;
-    /* The CA of discovery verifies a server. */
+    /* Skip the discovery keys: their CA verifies the discovery service, not this member's clients. */
     if (strncasecmp(path, "discovery", 9) != 0 && is_enabled(value) && resembles_requirement(key)) {
         config->priv->ignored_cert_auth[is_peer ? CONFIG_PORT_PEER : CONFIG_PORT_CLIENT] = path;
     }
@@ -132,9 +144,9 @@ bool config__has_tls_listener(struct config *config, enum config_port port)
                                           has_secure_url(&config->listen_metrics_urls);
 }
 
-/* Compatibility: upstream discards all TLS settings of a port whose certificate it generates. They are kept here if
- * they can be satisfied, because discarding them would open a port that is closed: there is a CA, and the other side
- * does not present a generated certificate. */
+/* Returns true if auto-TLS cancels the port's certificate verification. Compatibility: upstream discards all TLS
+ * settings of a port whose certificate it generates. Here they are kept if verification can succeed, which needs a
+ * CA and, for peers, a client certificate that is not generated. */
 static bool is_discarded_by_auto_tls(const struct config_tls *tls, enum config_port port)
 {
     bool can_verify = tls->trusted_ca_file[0] != 0 &&
@@ -156,17 +168,18 @@ static void discard_verification(struct config_tls *tls)
 static const char *find_requirement(const struct config *config, const struct port *port,
                                     bool has_tls)
 {
-    for (size_t i = 0; i < REQUIREMENTS; i++) {
+    for (size_t i = 0; i < REQUIREMENT_COUNT; i++) {
         const struct config_row *row = config__row(port->rows[i]);
-        if (config__differs(config, row) && (has_tls || i != CA_FILE)) {
-            return config__typed(config, row);
+        if (config__is_non_default(config, row) && (has_tls || i != CA_FILE_INDEX)) {
+            return config__name_as_typed(config, row);
         }
     }
     return NULL;
 }
 
-/* Returns the fault with its remedy, or NULL. */
-static const char *settle_port(struct config *config, enum config_port index)
+/* Discards the port's verification settings if auto-TLS overrides them. Returns an error message with a remedy if
+ * the port is open by mistake, or NULL. */
+static const char *resolve_port(struct config *config, enum config_port index)
 {
     const struct port *port = &ports[index];
     struct arena *arena = &config->priv->arena;
@@ -174,7 +187,8 @@ static const char *settle_port(struct config *config, enum config_port index)
     const char *ignored = config->priv->ignored_cert_auth[index];
     bool has_tls = config__has_tls_listener(config, index);
     const char *setting = find_requirement(config, port, has_tls);
-    /* Single members are often given peer certificates, and keep the default URL, which is on loopback. */
+    /* A peer port on the default loopback URL is no fault: single members are often given peer certificates that
+     * they never use. */
     bool is_unused = index == CONFIG_PORT_PEER && !has_tls && config->join.count == 0 &&
                      !config__given(config, port->listen_flag);
     const char *prefix = port->flag_prefix;
@@ -211,16 +225,16 @@ static const char *settle_port(struct config *config, enum config_port index)
                         port->noun, setting, cause, setting);
 }
 
-void config__settle_cert_auth(struct config *config)
+void config__resolve_cert_auth(struct config *config)
 {
     struct config_priv *priv = config->priv;
     struct log log = config_log(config);
-    /* A v2 proxy has no cluster of its own, and also uses the CA files to verify members. */
+    /* Skip a v2 proxy: it has no cluster of its own, and also uses the CA files to verify members. */
     if (config_is_proxy(config, priv->in->disk)) {
         return;
     }
     for (unsigned port = 0; port < CONFIG_PORT_COUNT; port++) {
-        priv->cert_auth_faults[port] = settle_port(config, (enum config_port)port);
+        priv->cert_auth_faults[port] = resolve_port(config, (enum config_port)port);
         if (priv->cert_auth_faults[port] != NULL) {
             LOG_WARN(&log, "certificate authentication is not in effect",
                      log_error(priv->cert_auth_faults[port]));

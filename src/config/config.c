@@ -1,5 +1,15 @@
 /* Loads the configuration from the command line, the environment or a file. The steps are in upstream etcd's order,
- * because that determines what is printed and logged, and which of two errors is reported. */
+ * because that determines what is printed and logged, and which of two errors is reported:
+ *
+ *   1. Parse the command line; --help and --version exit here.
+ *   2. Read either the environment variables or the configuration file, and validate. This opens the log.
+ *   3. Copy the deprecated aliases to the settings that replaced them.
+ *   4. Derive settings from others (config_derive.c).
+ *   5. Warn about ineffective or implausible settings. With --check-config, most of these warnings are fatal.
+ *
+ * A row is one setting's entry in the flag table (config_flags.c). A configuration file overrides all flags and
+ * variables. A setting is "guarded" if it protects data or access (enum config_guard): if the file overrides it,
+ * config_check_first_start() can refuse to start a member that has no data yet. */
 #include "config/config_priv.h"
 
 #include "base/text/redact.h"
@@ -78,13 +88,14 @@ void config__print_err(const struct config *config, struct slice text)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static enum err set_bound(const struct goflag *flag, const char *value, struct errbuf *why)
+/* The goflag callback for GOFLAG_FUNC flags: parses `value` into the setting of the flag's row. */
+static enum err set_from_flag(const struct goflag *flag, const char *value, struct errbuf *why)
 {
     const struct config_binding *binding = flag->target;
     return config__set_text(binding->config, binding->row, value, why);
 }
 
-/* Maps a row to its goflag kind. Kinds that goflag cannot parse become GOFLAG_FUNC, and go through set_bound(). */
+/* Maps a row to its goflag kind. Kinds that goflag cannot parse become GOFLAG_FUNC, and go through set_from_flag(). */
 static enum goflag_kind flag_kind(const struct config_row *row)
 {
     switch (row->kind) {
@@ -98,7 +109,7 @@ static enum goflag_kind flag_kind(const struct config_row *row)
     case CONFIG_KIND_UINT32:
         return GOFLAG_UINT32;
     case CONFIG_KIND_DURATION:
-        return row->is_own ? GOFLAG_OWN_DURATION : GOFLAG_DURATION;
+        return row->is_own_duration ? GOFLAG_OWN_DURATION : GOFLAG_DURATION;
     case CONFIG_KIND_STRING:
         return GOFLAG_STRING;
     case CONFIG_KIND_URLS:
@@ -115,6 +126,7 @@ static enum goflag_kind flag_kind(const struct config_row *row)
     UNREACHABLE();
 }
 
+/* Builds the command-line parser, priv->set, from the flag table and the five flags that are not settings. */
 static void bind_flags(struct config *config)
 {
     struct config_priv *priv = config->priv;
@@ -124,9 +136,9 @@ static void bind_flags(struct config *config)
         priv->bindings[i] = (struct config_binding){.row = row, .config = config};
         flag->name = row->name;
         flag->kind = flag_kind(row);
-        flag->target = config__place(config, row);
+        flag->target = config__mutable_value(config, row);
         if (flag->kind == GOFLAG_FUNC) {
-            flag->fn = set_bound;
+            flag->fn = set_from_flag;
             flag->target = &priv->bindings[i];
             flag->is_bool_func = row->kind == CONFIG_KIND_IGNORED;
         }
@@ -232,14 +244,14 @@ static bool is_on_terminal(const struct config *config)
 static void print_usage(const struct config *config, const char *error)
 {
     struct buf text = {0};
-    bool is_advised = error != NULL && is_on_terminal(config);
+    bool shows_advice = error != NULL && is_on_terminal(config);
     if (error != NULL) {
         const char *nearest = nearest_flag(error);
         /* A syntax error quotes the whole argument, whose value may be a secret: "---join-password=…". */
         bool is_syntax = slice_starts(slice_str(error), SLICE("bad flag syntax: --"));
         buf_append(&text, error, is_syntax ? strcspn(error, "=") : strlen(error));
         buf_append_byte(&text, '\n');
-        if (is_advised) {
+        if (shows_advice) {
             config__advise(config, error, &text);
         } else if (nearest != NULL) {
             buf_printf(&text, "Did you mean --%s?\n", nearest);
@@ -247,7 +259,7 @@ static void print_usage(const struct config *config, const char *error)
             buf_append_str(&text, "A duration requires a unit, such as 100ms or 5m.\n");
         }
     }
-    if (!is_advised) {
+    if (!shows_advice) {
         config__usage(&text);
     }
     config__print_err(config, buf_slice(&text));
@@ -287,22 +299,26 @@ static bool is_arch_supported(const struct config *config)
 
 /* ---- sources --------------------------------------------------------------------------------- */
 
-static void raise_timeout(struct config *config, const char *name, int64_t *place)
+/* Raises a peer connection timeout to the minimum of 5 s, and logs the change. */
+static void raise_to_min_timeout(struct config *config, const char *name, int64_t *value_ptr)
 {
     char message[96];
-    if (*place >= CONFIG_PEER_TIMEOUT_MIN_NS) {
+    if (*value_ptr >= CONFIG_PEER_TIMEOUT_MIN_NS) {
         return;
     }
-    *place = CONFIG_PEER_TIMEOUT_MIN_NS;
+    *value_ptr = CONFIG_PEER_TIMEOUT_MIN_NS;
     snprintf(message, sizeof(message), "%s increased to minimum value: 5s", name);
     LOG_INFO(&config->priv->early, message);
 }
 
-static enum err from_command_line(struct config *config, struct errbuf *why)
+/* Step 2 without a configuration file. */
+static enum err load_from_flags(struct config *config, struct errbuf *why)
 {
     TRY(config__from_env(config, why));
-    raise_timeout(config, "raft-read-timeout", &config->raft_read_timeout_ns);
-    raise_timeout(config, "raft-write-timeout", &config->raft_write_timeout_ns);
+    raise_to_min_timeout(config, "raft-read-timeout", &config->raft_read_timeout_ns);
+    raise_to_min_timeout(config, "raft-write-timeout", &config->raft_write_timeout_ns);
+    /* With custom listen URLs, clear the default advertised URL, so that validation demands the flag. A v2 proxy
+     * advertises nothing, and --join derives the URL. */
     if (config__given(config, "listen-client-urls") && !config__may_be_proxy(config) &&
         config->join.count == 0 && !config__given(config, "advertise-client-urls")) {
         config->advertise_client_urls = (struct url_list){0};
@@ -343,30 +359,33 @@ static const char *const *settings_ignored_for_file(const struct config *config,
 }
 
 /* A guarded setting from a flag or variable, before the file replaces it. */
-struct guarded {
+struct guarded_value {
     const char *name; /* as typed; NULL: it was not given */
     const char *value;
 };
 
-static struct guarded read_guarded(struct config *config, const struct config_row *row)
+/* Returns the flag or variable that gives a guarded setting, with its normalized value. A variable is normalized by
+ * parsing it into `config`, which the caller then resets to the defaults. */
+static struct guarded_value read_guarded(struct config *config, const struct config_row *row)
 {
     if (row->guard == CONFIG_GUARD_NONE) {
-        return (struct guarded){0};
+        return (struct guarded_value){0};
     }
     if (config__given(config, row->name)) {
-        return (struct guarded){config__typed(config, row), config__show(config, row)};
+        return (struct guarded_value){config__name_as_typed(config, row),
+                                      config__value_text(config, row)};
     }
     const char *variable = config__env_name(config, row->name);
     const char *value = config__getenv(config, variable);
     struct errbuf ignored;
     if (value == NULL) {
-        return (struct guarded){0};
+        return (struct guarded_value){0};
     }
     bool is_valid = config__set_text(config, row, value, &ignored) == ERR_OK;
-    return (struct guarded){variable, is_valid ? config__show(config, row) : value};
+    return (struct guarded_value){variable, is_valid ? config__value_text(config, row) : value};
 }
 
-void config__note_lost_guard(const struct config *config, const char *name)
+void config__fail_first_start(const struct config *config, const char *name)
 {
     struct config_priv *priv = config->priv;
     priv->overridden = priv->overridden == NULL
@@ -374,16 +393,20 @@ void config__note_lost_guard(const struct config *config, const char *name)
                            : arena_printf(&priv->arena, "%s, %s", priv->overridden, name);
 }
 
+/* If the file has changed a guarded setting from its `given` value, records that for the checks of a first start. */
 static void note_overridden(struct config *config, const struct config_row *row,
-                            struct guarded given)
+                            struct guarded_value given)
 {
-    if (given.name == NULL || strcmp(given.value, config__show(config, row)) == 0) {
+    if (given.name == NULL || strcmp(given.value, config__value_text(config, row)) == 0) {
         return;
     }
     config__note_overridden_cert_auth(config, row, given.name, given.value);
-    /* Service units and images have defaults for upstream's settings, which a file is meant to replace. */
-    if (row->guard == CONFIG_GUARD_START || (config->is_check && !config__differs(config, row))) {
-        config__note_lost_guard(config, given.name);
+    /* A setting that upstream lacks always fails a first start. One of upstream's fails only --check-config, and
+     * only if the file leaves it at its default: service units and images have values that a file is meant to
+     * replace. */
+    if (row->guard == CONFIG_GUARD_START ||
+        (config->is_check && !config__is_non_default(config, row))) {
+        config__fail_first_start(config, given.name);
     }
 }
 
@@ -399,12 +422,13 @@ FALLIBLE config_check_first_start(const struct config *config, struct errbuf *wh
                 config->config_file, config->priv->overridden);
 }
 
-static enum err from_file(struct config *config, struct errbuf *why)
+/* Step 2 with a configuration file. Also reports the flags and variables that the file overrides. */
+static enum err load_from_file(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
     size_t ignored_count = 0;
     const char *const *ignored = settings_ignored_for_file(config, &ignored_count);
-    struct guarded guarded[CONFIG_ROWS_MAX] = {{0}};
+    struct guarded_value guarded[CONFIG_ROWS_MAX] = {{0}};
     for (size_t i = 0; i < config__row_count; i++) {
         guarded[i] = read_guarded(config, &config__rows[i]);
     }
@@ -449,8 +473,8 @@ static enum err from_file(struct config *config, struct errbuf *why)
 static enum err merge_warning_duration(struct config *config, struct errbuf *why)
 {
     int64_t old_ns = config->priv->old.warning_unary_request_duration_ns;
-    int64_t *place = &config->warning_unary_request_duration_ns;
-    if (old_ns != 0 && *place != 0) {
+    int64_t *value_ptr = &config->warning_unary_request_duration_ns;
+    if (old_ns != 0 && *value_ptr != 0) {
         return errf(why, ERR_INVALID,
                     "both --experimental-warning-unary-request-duration and "
                     "--warning-unary-request-duration flags are set. Use only "
@@ -460,10 +484,10 @@ static enum err merge_warning_duration(struct config *config, struct errbuf *why
         struct log log = config_log(config);
         LOG_WARN(&log, "--experimental-warning-unary-request-duration is removed in v3.7. Use "
                        "--warning-unary-request-duration instead.");
-        *place = old_ns;
+        *value_ptr = old_ns;
     }
-    if (*place == 0) {
-        *place = WARNING_UNARY_DEFAULT_NS;
+    if (*value_ptr == 0) {
+        *value_ptr = WARNING_UNARY_DEFAULT_NS;
     }
     return ERR_OK;
 }
@@ -478,11 +502,11 @@ static void warn_of_deprecated(const struct config *config)
     }
 }
 
-/* Runs all loading steps that follow the parsing of the command line. */
-static enum err load(struct config *config, struct errbuf *why)
+/* Steps 2 and 3. ERR_CANCELED: the error has already been printed or logged. */
+static enum err load_settings(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
-    TRY(goflag_narg(priv->set) == 0 ? config__read_service(config, why) : ERR_OK);
+    TRY(goflag_narg(priv->set) == 0 ? config__read_env_file(config, why) : ERR_OK);
     if (goflag_narg(priv->set) > 0) {
         return errf(why, ERR_INVALID, "%s is not a valid flag",
                     config__quote(config, goflag_arg(priv->set, 0)));
@@ -497,19 +521,20 @@ static enum err load(struct config *config, struct errbuf *why)
         config->config_file = path == NULL ? "" : path;
     }
     bool has_file = config->config_file[0] != 0;
-    enum err err = has_file ? from_file(config, why) : from_command_line(config, why);
+    enum err err = has_file ? load_from_file(config, why) : load_from_flags(config, why);
     if (err == ERR_CANCELED) {
         return err;
     }
+    /* Any other error is returned only after the deprecation warnings have been logged. */
     config__migrate(config);
     TRY(merge_warning_duration(config, why));
     warn_of_deprecated(config);
     TRY(err);
     const struct config_row *levels = config__row("log-package-levels");
     struct log log = config_log(config);
-    if (config__differs(config, levels)) {
+    if (config__is_non_default(config, levels)) {
         LOG_WARN(&log, "ignoring an unsupported configuration setting",
-                 log_str("setting", config__typed(config, levels)),
+                 log_str("setting", config__name_as_typed(config, levels)),
                  log_str("reason", "per-package log levels are not supported: use --log-level"));
     }
     return ERR_OK;
@@ -541,8 +566,8 @@ static void log_invalid_config(const struct config *config, const struct errbuf 
     advise_terminal(config, why);
 }
 
-/* Returns CONFIG_RUN, or CONFIG_EXIT with the exit status in *status. */
-static enum config_verdict run(struct config *config, int *status)
+/* Runs steps 1 to 5. Returns CONFIG_RUN, or CONFIG_EXIT with the exit status in *status. */
+static enum config_verdict parse_and_load(struct config *config, int *status)
 {
     const struct config_input *in = config->priv->in;
     struct config_priv *priv = config->priv;
@@ -554,6 +579,7 @@ static enum config_verdict run(struct config *config, int *status)
     int argc = in->argc > 0 ? in->argc - 1 : 0;
     enum err err = goflag_parse(priv->set, argc, in->argv + (in->argc - argc), &why);
     if (err != ERR_OK) {
+        /* ERR_NOT_FOUND means that --help was given. */
         *status = err == ERR_NOT_FOUND ? 0 : 2;
         if (err == ERR_NOT_FOUND) {
             print_help(config);
@@ -567,7 +593,7 @@ static enum config_verdict run(struct config *config, int *status)
         print_version(config);
         return CONFIG_EXIT;
     }
-    err = load(config, &why);
+    err = load_settings(config, &why);
     if (err == ERR_CANCELED) {
         return CONFIG_EXIT;
     }
@@ -584,9 +610,10 @@ static enum config_verdict run(struct config *config, int *status)
         advise_terminal(config, &why);
         return CONFIG_EXIT;
     }
-    config__settle_cert_auth(config);
-    config__check_slips(config);
-    /* What a server only warns of must not prevent a rollback. */
+    config__resolve_cert_auth(config);
+    config__check_plausibility(config);
+    /* --check-config turns the warnings into errors, unless the caller is lenient or --print-upstream-env is given:
+     * a mere warning must not prevent a rollback to upstream etcd. */
     bool is_strict = config->is_check && !priv->prints_upstream && !in->is_lenient;
     for (size_t port = 0; is_strict && port < CONFIG_PORT_COUNT; port++) {
         if (priv->cert_auth_faults[port] != NULL) {
@@ -600,11 +627,11 @@ static enum config_verdict run(struct config *config, int *status)
                   log_u64("count", priv->unknown_keys));
         return CONFIG_EXIT;
     }
-    if (is_strict && priv->lost_settings > 0) {
+    if (is_strict && priv->suspect_setting_count > 0) {
         LOG_FATAL(&log,
                   "the configuration has settings without effect or with implausible values; see "
                   "the warnings above",
-                  log_u64("count", priv->lost_settings));
+                  log_u64("count", priv->suspect_setting_count));
         return CONFIG_EXIT;
     }
     *status = 0;
@@ -624,7 +651,7 @@ enum config_verdict config_load(const struct config_input *in, struct config **o
     }
     struct config *config = config_new(&filled);
     *out = NULL;
-    enum config_verdict verdict = run(config, status);
+    enum config_verdict verdict = parse_and_load(config, status);
     config->priv->in = NULL;
     if (verdict == CONFIG_EXIT) {
         config_free(&config);

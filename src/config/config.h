@@ -415,7 +415,7 @@ FALLIBLE config_bootstrap(const struct config *config, const struct resolver *re
 void config_set_discovered(struct config *config, const char *cluster);
 
 /* Returns true if a warning has named a setting that has no effect or an implausible value. */
-bool config_has_doubtful_settings(const struct config *config);
+bool config_has_suspect_settings(const struct config *config);
 
 /* For --join: substitutes `host`, an address of this machine, in the default URLs, and for localhost and 0.0.0.0 in
  * the advertised URLs. A loopback address means that the whole cluster is on this machine.

@@ -1,4 +1,7 @@
-/* The likely correction of a command line that etcd has rejected, for a person at a terminal. */
+/* Suggests corrections for a person at a terminal, after etcd has rejected its command line or failed to start.
+ *
+ * The input is the text of the error message. config__advise() recognizes the kind of error by that text, and
+ * extracts the flag and value from it. A row is one setting's entry in the flag table (config_flags.c). */
 #include "config/config_advice.h"
 
 #include "base/edits.h"
@@ -9,11 +12,12 @@
 
 #include <stdio.h>
 
-/* Flags of early releases, of etcdctl and of other servers, whose spelling leads to no flag or to a wrong one. */
+/* Maps a flag of an early release, of etcdctl or of another server to the flag that replaces it here, or returns
+ * NULL. Edit distance would find no match for these names, or a wrong one. */
 static const char *renamed_flag(const char *name)
 {
     static const struct {
-        const char *typed;
+        const char *typed; /* names, separated by spaces */
         const char *meant;
     } flags[] = {
         {"addr", "advertise-client-urls"},
@@ -38,7 +42,8 @@ static const char *renamed_flag(const char *name)
     return NULL;
 }
 
-static void advise_flag(const char *name, struct buf *out)
+/* Appends "Did you mean ...?" for an unknown flag, if a known one is similar. */
+static void advise_unknown_flag(const char *name, struct buf *out)
 {
     /* These flags have no row in the table, because they are not settings. */
     static const char *const actions[] = {"config-file", "check-config", "version", "help"};
@@ -56,46 +61,48 @@ static void advise_flag(const char *name, struct buf *out)
     }
 }
 
-/* `lead` is what precedes the value: "--name=" or "ETCD_NAME=". `value` is NULL if it is missing. */
-static void advise_value(const struct config_row *row, const char *lead, const char *value,
+/* Appends how to write a valid value for the row. `prefix` is "--name=" or "ETCD_NAME=". `value` is the rejected
+ * value, or NULL if it is missing. */
+static void advise_value(const struct config_row *row, const char *prefix, const char *value,
                          struct buf *out)
 {
     enum config_kind kind = row->kind;
     bool is_number =
         kind == CONFIG_KIND_INT || kind == CONFIG_KIND_UINT || kind == CONFIG_KIND_UINT32;
     if (value == NULL) {
-        buf_printf(out, "Give %sVALUE: %.*s\n", lead, (int)strcspn(row->help, "\n"), row->help);
+        buf_printf(out, "Give %sVALUE: %.*s\n", prefix, (int)strcspn(row->help, "\n"), row->help);
     } else if (kind == CONFIG_KIND_BOOL || kind == CONFIG_KIND_GATE) {
-        value_advise_bool(lead, out);
+        value_advise_bool(prefix, out);
     } else if (is_number && !row->is_size) {
-        value_advise_number(lead, row->help, value, out);
+        value_advise_number(prefix, row->help, value, out);
     } else if (kind == CONFIG_KIND_DURATION) {
-        value_advise_duration(lead, value, out);
+        value_advise_duration(prefix, value, out);
     } else if (kind == CONFIG_KIND_URLS) {
         buf_printf(
             out,
             "Give URLs with a scheme and a port, and only commas between them: %shttp://HOST:%d\n",
-            lead, strstr(row->name, "peer") != NULL ? 2380 : 2379);
+            prefix, strstr(row->name, "peer") != NULL ? 2380 : 2379);
     } else {
         buf_printf(out, "--%s: %.*s\n", row->name, (int)strcspn(row->help, "\n"), row->help);
     }
 }
 
-/* Returns the row of a flag that is written without "=", or NULL. */
-static const struct config_row *row_of_word(const char *word)
+/* Returns the row of an argument such as "--name" (without "=value"), or NULL if it is no known flag. */
+static const struct config_row *row_of_argument(const char *word)
 {
     const struct config_row *row = word[0] == '-' ? config__row(word + strspn(word, "-")) : NULL;
     return row != NULL && row->is_file_only ? NULL : row;
 }
 
-/* Advises on argv[at], the first argument that is not a flag. */
-static void advise_stray(const char *const *argv, size_t at, struct buf *out)
+/* Advises on argv[index], the first argument that is not a flag. */
+static void advise_positional_argument(const char *const *argv, size_t index, struct buf *out)
 {
-    const char *word = argv[at];
-    const struct config_row *previous = at > 1 ? row_of_word(argv[at - 1]) : NULL;
-    const struct config_row *starved =
-        at > 2 && previous != NULL ? row_of_word(argv[at - 2]) : NULL;
-    char lead[EDITS_LEN_MAX];
+    const char *word = argv[index];
+    const struct config_row *previous = index > 1 ? row_of_argument(argv[index - 1]) : NULL;
+    /* In "--name --data-dir x", --name took "--data-dir" as its value, and left "x" as a positional argument. */
+    const struct config_row *flag_without_value =
+        index > 2 && previous != NULL ? row_of_argument(argv[index - 2]) : NULL;
+    char prefix[EDITS_LEN_MAX];
     if (value_has_odd_dash(word)) {
         buf_append_str(out, VALUE_ODD_DASH_ADVICE);
     } else if (word[0] >= 'A' && word[0] <= 'Z' && strchr(word, '=') != NULL) {
@@ -105,13 +112,14 @@ static void advise_stray(const char *const *argv, size_t at, struct buf *out)
     } else if (previous != NULL &&
                value_is_among(word, "true false True False yes no on off 1 0") &&
                (previous->kind == CONFIG_KIND_BOOL || previous->kind == CONFIG_KIND_GATE)) {
-        snprintf(lead, sizeof(lead), "--%s=", previous->name);
-        value_advise_bool(lead, out);
+        snprintf(prefix, sizeof(prefix), "--%s=", previous->name);
+        value_advise_bool(prefix, out);
     } else if (previous != NULL && renamed_flag(previous->name) != NULL) {
-        advise_flag(previous->name, out); /* It is accepted but ignored, and takes no value. */
-    } else if (starved != NULL) {
-        snprintf(lead, sizeof(lead), "--%s=", starved->name);
-        advise_value(starved, lead, NULL, out);
+        advise_unknown_flag(previous->name,
+                            out); /* An ignored flag such as --config takes no value. */
+    } else if (flag_without_value != NULL) {
+        snprintf(prefix, sizeof(prefix), "--%s=", flag_without_value->name);
+        advise_value(flag_without_value, prefix, NULL, out);
     } else if (value_is_among(word, "version help") || config__row(word) != NULL) {
         buf_printf(out, "Did you mean --%s?\n", word);
     } else if (value_is_among(word, "get put del watch txn lease member endpoint snapshot alarm "
@@ -131,8 +139,8 @@ static void advise_stray(const char *const *argv, size_t at, struct buf *out)
     }
 }
 
-/* Finds the flag or variable that an error of its parser names. The value is in Go's quotes there. */
-static void advise_setting(const struct config *config, const char *error, struct buf *out)
+/* Advises on an error of the form: invalid value "V" for flag -NAME: ..., or: invalid value "V" for ETCD_NAME: ... */
+static void advise_invalid_value(const struct config *config, const char *error, struct buf *out)
 {
     char value[64] = "";
     char name[EDITS_LEN_MAX] = "";
@@ -145,7 +153,7 @@ static void advise_setting(const struct config *config, const char *error, struc
     snprintf(value, sizeof(value), "%.*s", (int)strcspn(quoted, "\""), quoted);
     for (size_t i = 0; i < config__flag_count(); i++) {
         const struct config_row *row = &config__rows[i];
-        bool is_flag = row == row_of_word(name);
+        bool is_flag = row == row_of_argument(name);
         if (is_flag || strcmp(name, config__env_name(config, row->name)) == 0) {
             advise_value(row, arena_printf(&config->priv->arena, "%s%s=", is_flag ? "-" : "", name),
                          value, out);
@@ -153,8 +161,8 @@ static void advise_setting(const struct config *config, const char *error, struc
     }
 }
 
-/* For errors that only the start reveals, or that name no flag. Returns NULL for others. */
-static const char *remedy_of_start(const char *error)
+/* Returns the remedy for a known startup error, or NULL. */
+static const char *startup_remedy(const char *error)
 {
     static const struct {
         const char *error;
@@ -193,7 +201,7 @@ static const char *remedy_of_start(const char *error)
 
 void config_advise_start(const char *error)
 {
-    const char *remedy = remedy_of_start(error);
+    const char *remedy = startup_remedy(error);
     if (remedy != NULL && posix_tty_is_watched()) {
         struct buf text = {0};
         buf_printf(&text, "Error: %s\n%s\n", error, remedy);
@@ -207,24 +215,25 @@ void config__advise(const struct config *config, const char *error, struct buf *
     const struct config_input *in = config->priv->in;
     char name[EDITS_LEN_MAX] = "";
     if (sscanf(error, "flag provided but not defined: -%95s", name) == 1) {
-        advise_flag(name, out);
+        advise_unknown_flag(name, out);
     } else if (sscanf(error, "flag needs an argument: -%95s", name) == 1 &&
                config__row(name) != NULL) {
         advise_value(config__row(name), arena_printf(&config->priv->arena, "--%s=", name), NULL,
                      out);
     } else if (strncmp(error, "invalid ", strlen("invalid ")) == 0) {
-        advise_setting(config, error, out);
+        advise_invalid_value(config, error, out);
     } else if (strstr(error, "error parsing CompactionRetention") != NULL &&
                strcmp(config->auto_compaction_mode, "revision") != 0) {
         value_advise_duration("--auto-compaction-retention=", config->auto_compaction_retention,
                               out);
-    } else if (remedy_of_start(error) != NULL) {
-        buf_printf(out, "%s\n", remedy_of_start(error));
+    } else if (startup_remedy(error) != NULL) {
+        buf_printf(out, "%s\n", startup_remedy(error));
     } else if (strstr(error, "expected IP in URL for binding") != NULL) {
         buf_append_str(out, "Listen on an IP address, such as 0.0.0.0. Only advertised URLs may "
                             "have a host name.\n");
     } else if (strstr(error, "is not a valid flag") != NULL && goflag_narg(config->priv->set) > 0) {
-        advise_stray(in->argv, (size_t)in->argc - goflag_narg(config->priv->set), out);
+        advise_positional_argument(in->argv, (size_t)in->argc - goflag_narg(config->priv->set),
+                                   out);
     }
     buf_append_str(out, "Run 'etcd --help' for usage.\n");
 }

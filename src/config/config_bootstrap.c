@@ -19,8 +19,9 @@ static bool list_has(const struct url_list *list, const char *text)
 
 /* Returns the URLs of `list` that `other` lacks, each after `prefix` and separated by commas; NULL if there are
  * none. */
-static const char *missing(const struct config_bootstrap *input, const struct url_list *list,
-                           const struct url_list *other, const char *prefix)
+static const char *format_missing_urls(const struct config_bootstrap *input,
+                                       const struct url_list *list, const struct url_list *other,
+                                       const char *prefix)
 {
     struct buf text = {0};
     const char *copy = NULL;
@@ -46,33 +47,34 @@ static enum err check_advertised(const struct config_bootstrap *input,
     struct same_urls same = {.arena = arena,
                              .resolver = input->resolver,
                              .log = input->log,
-                             .patience_s = SAME_URLS_PATIENCE_S};
+                             .retry_budget_s = SAME_URLS_RETRY_BUDGET_S};
     const char *reason = same_urls_differ(&same, advertised, initial);
     if (reason == NULL) {
         return ERR_OK;
     }
     const char *prefix = arena_printf(arena, "%s=", input->name);
-    const char *lacking = missing(input, initial, advertised, prefix);
-    if (lacking != NULL) {
+    const char *missing_urls = format_missing_urls(input, initial, advertised, prefix);
+    if (missing_urls != NULL) {
         return errf(why, ERR_INVALID,
                     "--initial-cluster has %s but missing from --initial-advertise-peer-urls=%s "
                     "(%s)",
-                    lacking, url_list_text(arena, advertised), reason);
+                    missing_urls, url_list_text(arena, advertised), reason);
     }
-    lacking = missing(input, advertised, initial, "");
+    missing_urls = format_missing_urls(input, advertised, initial, "");
     struct url_map_entry own = {.name = input->name, .urls = *advertised};
     struct url_map map = {.items = &own, .count = 1};
     const char *shown = url_map_text(arena, &map);
-    if (lacking != NULL) {
+    if (missing_urls != NULL) {
         return errf(why, ERR_INVALID,
                     "--initial-advertise-peer-urls has %s but missing from --initial-cluster=%s",
-                    lacking, shown);
+                    missing_urls, shown);
     }
     return errf(why, ERR_INVALID, "failed to resolve %s to match --initial-cluster=%s (%s)",
                 url_list_text(arena, advertised), shown, reason);
 }
 
-static bool has_duplicate(const struct url_map *map)
+/* Returns true if a URL occurs twice, within one member's sorted list or in two members. */
+static bool has_duplicate_url(const struct url_map *map)
 {
     for (size_t i = 0; i < map->count; i++) {
         const struct url_list *urls = &map->items[i].urls;
@@ -115,7 +117,7 @@ FALLIBLE config_check_bootstrap(const struct config_bootstrap *input, struct url
     if (!input->is_discovered && input->advertised != NULL) {
         TRY(check_advertised(input, &own->urls, why));
     }
-    if (has_duplicate(&map)) {
+    if (has_duplicate_url(&map)) {
         return errf(why, ERR_INVALID, "initial cluster %s has duplicate url",
                     url_map_text(input->arena, &map));
     }
@@ -149,6 +151,7 @@ void config_set_discovered(struct config *config, const char *cluster)
 
 /* ---- the data directory ---------------------------------------------------------------------- */
 
+/* Which of the subdirectories "member" and "proxy" the data directory has. */
 struct dir_scan {
     const struct config *config;
     bool has_member;
@@ -197,6 +200,7 @@ static void scan_entry_quietly(const char *name, void *ctx)
 bool config_is_proxy(const struct config *config, struct disk *disk)
 {
     struct dir_scan dir_scan = {.config = config};
+    /* A data directory that belongs to a member, or exists but cannot be listed, rules out the v2 proxy. */
     if (!config__may_be_proxy(config) ||
         (disk_list(disk, config->data_dir, scan_entry_quietly, &dir_scan, NULL) != ERR_OK &&
          disk_exists(disk, config->data_dir)) ||

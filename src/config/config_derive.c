@@ -1,4 +1,8 @@
-/* Derives settings from other settings, and provides the accessors that apply defaults. */
+/* Completes the loaded configuration, in three parts:
+ *
+ *   config__migrate()   copies the deprecated "experimental-" aliases to their successors, the flags that replaced them
+ *   config__derive()    computes settings from others: name, data directory, advertised URLs, compaction retention
+ *   accessors           return a setting, or its default if the setting is 0 or empty */
 #include "config/config_priv.h"
 
 #include "config/join.h"
@@ -16,7 +20,7 @@
 #define WARNING_UNARY_DEFAULT_NS (300 * GO_NS_PER_MS)
 #define SNAPSHOT_COUNT_DEFAULT 10000
 #define CATCHUP_ENTRIES_DEFAULT 5000
-#define REQUEST_WAIT_NS (5 * GO_NS_PER_SEC)
+#define REQUEST_TIMEOUT_BASE_NS (5 * GO_NS_PER_SEC)
 
 /* ---- deprecated aliases ---------------------------------------------------------------------- */
 
@@ -26,7 +30,7 @@ static void copy_to_successor(struct config *config, const struct config_row *ro
     ASSERT(successor != NULL);
     ASSERT(successor->kind == row->kind);
     ASSERT(successor->offset == row->offset);
-    void *target = config__place(config, successor);
+    void *target = config__mutable_value(config, successor);
     const void *source = config__value(config, row);
     switch (row->kind) {
     case CONFIG_KIND_BOOL:
@@ -61,12 +65,15 @@ void config__migrate(struct config *config)
 {
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
-        bool has_own_rule = strcmp(row->name, "experimental-warning-unary-request-duration") == 0;
-        if (row->successor != NULL && row->kind != CONFIG_KIND_GATE && !has_own_rule &&
+        /* Gates are merged by config__gates_finish(), and this alias by merge_warning_duration() in config.c. */
+        bool is_merged_elsewhere =
+            strcmp(row->name, "experimental-warning-unary-request-duration") == 0;
+        if (row->successor != NULL && row->kind != CONFIG_KIND_GATE && !is_merged_elsewhere &&
             config__given(config, row->name)) {
             copy_to_successor(config, row);
         }
     }
+    /* Every other phase of --v2-deprecation is treated as the default. */
     if (strcmp(config->v2_deprecation, "write-only-skip-check") != 0) {
         config->v2_deprecation = "write-only";
     }
@@ -116,16 +123,18 @@ static void update_default_cluster(struct config *config)
 {
     struct config_priv *priv = config->priv;
     struct log log = config_log(config);
-    bool peers = is_default_url(&config->initial_advertise_peer_urls, CONFIG_DEFAULT_PEER_URL) &&
-                 listens_everywhere(&config->listen_peer_urls);
-    bool clients = is_default_url(&config->advertise_client_urls, CONFIG_DEFAULT_CLIENT_URL) &&
-                   listens_everywhere(&config->listen_client_urls);
+    bool needs_peer_host =
+        is_default_url(&config->initial_advertise_peer_urls, CONFIG_DEFAULT_PEER_URL) &&
+        listens_everywhere(&config->listen_peer_urls);
+    bool needs_client_host =
+        is_default_url(&config->advertise_client_urls, CONFIG_DEFAULT_CLIENT_URL) &&
+        listens_everywhere(&config->listen_client_urls);
     struct errbuf why = {{0}};
     const char *host = NULL;
-    if (peers || clients) {
+    if (needs_peer_host || needs_client_host) {
         host = config__default_host(priv->in->disk, &priv->arena, &why);
     }
-    if (host != NULL && peers &&
+    if (host != NULL && needs_peer_host &&
         advertise_host(config, host, &config->listen_peer_urls,
                        &config->initial_advertise_peer_urls) == ERR_OK) {
         priv->default_host = host;
@@ -134,7 +143,7 @@ static void update_default_cluster(struct config *config)
         strcmp(config->initial_cluster, CONFIG_DEFAULT_CLUSTER) == 0) {
         config->initial_cluster = cluster_from_name(config);
     }
-    if (host != NULL && clients &&
+    if (host != NULL && needs_client_host &&
         advertise_host(config, host, &config->listen_client_urls, &config->advertise_client_urls) ==
             ERR_OK) {
         priv->default_host = host;
@@ -142,7 +151,7 @@ static void update_default_cluster(struct config *config)
     if (priv->default_host != NULL) {
         LOG_INFO(&log, "detected default host for advertise", log_str("host", host));
     }
-    if ((peers || clients) && host == NULL) {
+    if ((needs_peer_host || needs_client_host) && host == NULL) {
         LOG_INFO(&log, "failed to detect default host", log_error(why.text));
     }
 }
@@ -183,7 +192,7 @@ static const struct {
 
 /* Replaces the IANA numbers of TLSInfo.CipherSuites with names. As in Go, an unknown number is no error, and is
  * never negotiated. */
-static void name_ciphers(struct arena *arena, struct config_strings *list)
+static void cipher_ids_to_names(struct arena *arena, struct config_strings *list)
 {
     const char **names = arena_alloc(arena, (list->count + 1) * sizeof(*names));
     for (size_t i = 0; i < list->count; i++) {
@@ -234,7 +243,8 @@ static enum err derive_inconsistency_action(struct config *config, struct errbuf
                 config__quote(config, config->on_inconsistency));
 }
 
-/* A bare number counts hours or revisions; anything else is a duration. */
+/* Parses --auto-compaction-retention into revisions or nanoseconds, depending on the mode. A bare number counts
+ * revisions or hours; anything else is a duration. */
 static enum err derive_retention(struct config *config, struct errbuf *why)
 {
     bool is_revision = strcmp(config->auto_compaction_mode, "revision") == 0;
@@ -258,7 +268,7 @@ static enum err derive_retention(struct config *config, struct errbuf *why)
     /* Compatibility: upstream takes the nanoseconds of a duration as a number of revisions. */
     if (config->compaction_retention < 0 || (is_revision && config->compaction_retention > 0)) {
         struct log log = config_log(config);
-        config->priv->lost_settings++;
+        config->priv->suspect_setting_count++;
         LOG_WARN(&log, "automatic compaction will not run as configured",
                  log_str("auto-compaction-retention", text),
                  log_str("reason", config->compaction_retention < 0
@@ -269,6 +279,7 @@ static enum err derive_retention(struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
+/* Applies the defaults of the snapshot settings, and converts the election timeout to ticks. */
 static void derive_counts(struct config *config)
 {
     struct log log = config_log(config);
@@ -319,7 +330,8 @@ static enum err trim_auth_token(struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Hosts that join a cluster share one command line, so the member name defaults to the host name. */
+/* Applies the defaults of --join. The member name is the host name, because all hosts share one command line. The
+ * cluster state is "existing" unless this member may take part in bootstrapping. */
 static void derive_joining(struct config *config)
 {
     const char *name = config__host_name(config->priv->in->disk, &config->priv->arena);
@@ -331,8 +343,8 @@ static void derive_joining(struct config *config)
     }
 }
 
-/* A member that has joined under its host's name keeps that name, and the data directory that follows from
- * it, when --join is removed. Otherwise it would bootstrap an empty cluster in default.etcd. */
+/* Without --join and --name, uses the host name if the data directory shows that this member once joined
+ * (CONFIG_HOST_FILE). Otherwise removing --join would bootstrap an empty cluster in default.etcd. */
 static void keep_joined_name(struct config *config)
 {
     struct disk *disk = config->priv->in->disk;
@@ -365,8 +377,8 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why)
     derive_counts(config);
     TRY(trim_auth_token(config, why));
     TRY(check_ciphers(config, why));
-    name_ciphers(&config->priv->arena, &config->client_tls.cipher_suites);
-    name_ciphers(&config->priv->arena, &config->peer_tls.cipher_suites);
+    cipher_ids_to_names(&config->priv->arena, &config->client_tls.cipher_suites);
+    cipher_ids_to_names(&config->priv->arena, &config->peer_tls.cipher_suites);
     TRY(check_listeners(config, why));
     TRY(derive_inconsistency_action(config, why));
     TRY(sandbox_mode_parse(config->sandbox, &config->sandbox_mode, why));
@@ -400,6 +412,7 @@ uint64_t config_request_bytes_in_flight(const struct config *config)
     if (config->max_request_bytes_in_flight > 0) {
         return config->max_request_bytes_in_flight;
     }
+    /* The default allows 5000 requests of the maximum size. */
     return ckd_mul(&bytes_max, config->max_request_bytes, (uint64_t)5000) ? UINT64_MAX : bytes_max;
 }
 
@@ -436,7 +449,7 @@ enum config_freelist config_freelist(const struct config *config)
 int64_t config_request_timeout_ns(const struct config *config)
 {
     uint64_t election_ms = config->election_ticks * config->heartbeat_ms;
-    return REQUEST_WAIT_NS + 2 * (int64_t)election_ms * GO_NS_PER_MS;
+    return REQUEST_TIMEOUT_BASE_NS + 2 * (int64_t)election_ms * GO_NS_PER_MS;
 }
 
 /* The paths are derived once and cached, because the arena never frees, and jobs read them too. */
@@ -474,16 +487,18 @@ const char *config_backend_path(const struct config *config)
     return paths_of(config)->backend;
 }
 
+/* Returns true if `host` is an IP address other than a loopback or unspecified one. A zone ("%eth0") is ignored,
+ * and an IPv4-mapped IPv6 address counts as IPv4. */
 static bool is_routable_ip(const char *host)
 {
     static const uint8_t zeros[16] = {0};
-    static const uint8_t ipv4_prefix[12] = {[10] = 0xff, [11] = 0xff};
+    static const uint8_t ipv4_mapped_prefix[12] = {[10] = 0xff, [11] = 0xff};
     uint8_t ip[16] = {0};
     int version = ip_parse(slice_of(host, strcspn(host, "%")), ip);
-    if (version == 6 && memcmp(ip, ipv4_prefix, sizeof(ipv4_prefix)) != 0) {
-        return memcmp(ip, zeros, 15) != 0 || ip[15] > 1;
+    if (version == 6 && memcmp(ip, ipv4_mapped_prefix, sizeof(ipv4_mapped_prefix)) != 0) {
+        return memcmp(ip, zeros, 15) != 0 || ip[15] > 1; /* neither :: nor ::1 */
     }
-    const uint8_t *ipv4 = version == 6 ? ip + sizeof(ipv4_prefix) : ip;
+    const uint8_t *ipv4 = version == 6 ? ip + sizeof(ipv4_mapped_prefix) : ip;
     return version != 0 && ipv4[0] != 127 && memcmp(ipv4, zeros, 4) != 0;
 }
 

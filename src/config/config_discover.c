@@ -10,7 +10,7 @@
 
 #include <stdlib.h>
 
-static void look_for_segment(const char *name, void *ctx)
+static void note_wal_file(const char *name, void *ctx)
 {
     size_t len = strlen(name);
     if (len > 4 && strcmp(name + len - 4, ".wal") == 0) {
@@ -18,6 +18,7 @@ static void look_for_segment(const char *name, void *ctx)
     }
 }
 
+/* Returns true if the member already has a WAL, and so needs no discovery. */
 static bool is_initialized(const struct config *config, struct disk *disk)
 {
     struct arena *arena = &config->priv->arena;
@@ -27,7 +28,7 @@ static bool is_initialized(const struct config *config, struct disk *disk)
         dir = config->data_dir[0] == 0 ? arena_printf(arena, "%s.etcd/member/wal", config->name)
                                        : arena_printf(arena, "%s/member/wal", config->data_dir);
     }
-    enum err err = disk_list(disk, dir, look_for_segment, &has_wal, NULL);
+    enum err err = disk_list(disk, dir, note_wal_file, &has_wal, NULL);
     return err == ERR_OK && has_wal;
 }
 
@@ -51,6 +52,7 @@ static const struct url *own_url(const struct search *search, const char *const 
     return NULL;
 }
 
+/* Sets own[i] to the address of this member's advertised peer URL i. */
 static FALLIBLE resolve_own(const struct search *search, const char **own, struct errbuf *why)
 {
     const struct url_list *advertised = &search->config->initial_advertise_peer_urls;
@@ -62,13 +64,14 @@ static FALLIBLE resolve_own(const struct search *search, const char **own, struc
     return ERR_OK;
 }
 
-/* Looks up the SRV records of one service, and appends its members to search->cluster. */
+/* Looks up the SRV records of one service, and appends its members to search->cluster. Bad records are skipped; the
+ * last error is returned only if no member was found. */
 static FALLIBLE lookup_members(struct search *search, const char *scheme, const char *service,
                                struct errbuf *why)
 {
     const struct config *config = search->config;
     struct srv_records records;
-    size_t before = search->cluster.len;
+    size_t start_len = search->cluster.len;
     unsigned number = 0;
     const char **own = arena_alloc(search->arena, (config->initial_advertise_peer_urls.count + 1) *
                                                       sizeof(own[0]));
@@ -96,11 +99,13 @@ static FALLIBLE lookup_members(struct search *search, const char *scheme, const 
         }
         buf_printf(&search->cluster, "%s%s=%s", search->cluster.len > 0 ? "," : "", name, url);
     }
-    return search->cluster.len > before ? ERR_OK : err;
+    return search->cluster.len > start_len ? ERR_OK : err;
 }
 
+/* Calls lookup_members() for the service `base` with the --discovery-srv-name suffix, and logs the result. Appends
+ * a failure to `errors`. */
 static void search_service(struct search *search, const char *scheme, const char *base,
-                           struct errbuf *all)
+                           struct errbuf *errors)
 {
     const struct config *config = search->config;
     struct log log = config_log(config);
@@ -108,16 +113,16 @@ static void search_service(struct search *search, const char *scheme, const char
     const char *suffix = config->discovery_srv_name;
     const char *service =
         arena_printf(search->arena, "%s%s%s", base, suffix[0] == 0 ? "" : "-", suffix);
-    size_t before = search->cluster.len;
+    size_t start_len = search->cluster.len;
     if (lookup_members(search, scheme, service, &why) != ERR_OK) {
-        const char *earlier = arena_printf(search->arena, "%s", all->text);
-        (void)errf(all, ERR_NOT_FOUND, "%s%serror querying DNS SRV records for _%s %s", earlier,
+        const char *earlier = arena_printf(search->arena, "%s", errors->text);
+        (void)errf(errors, ERR_NOT_FOUND, "%s%serror querying DNS SRV records for _%s %s", earlier,
                    earlier[0] == 0 ? "" : "\n", service, why.text);
     }
     LOG_INFO(&log, arena_printf(search->arena, "get cluster for %s SRV", base),
              log_str("service-scheme", scheme), log_str("service-name", service),
              log_str("server-name", config->name), log_str("discovery-srv", config->discovery_srv),
-             log_slice("found-cluster", slice_skip(buf_slice(&search->cluster), before)),
+             log_slice("found-cluster", slice_skip(buf_slice(&search->cluster), start_len)),
              log_error(why.text));
 }
 

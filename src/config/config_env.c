@@ -7,7 +7,7 @@
 
 #define PREFIX "ETCD_"
 
-static char variable_letter(char letter)
+static char to_variable_char(char letter)
 {
     if (letter == '-') {
         return '_';
@@ -19,7 +19,7 @@ const char *config__env_name(const struct config *config, const char *flag)
 {
     char *name = arena_printf(&config->priv->arena, PREFIX "%s", flag);
     for (char *at = name; *at != 0; at++) {
-        *at = variable_letter(*at);
+        *at = to_variable_char(*at);
     }
     return name;
 }
@@ -38,7 +38,7 @@ static bool is_variable_of(struct slice name, const char *flag)
 {
     bool is_same = slice_starts(name, SLICE(PREFIX)) && name.len == strlen(PREFIX) + strlen(flag);
     for (size_t i = 0; is_same && flag[i] != 0; i++) {
-        is_same = (char)name.data[strlen(PREFIX) + i] == variable_letter(flag[i]);
+        is_same = (char)name.data[strlen(PREFIX) + i] == to_variable_char(flag[i]);
     }
     return is_same;
 }
@@ -80,14 +80,16 @@ static int by_name(const void *a, const void *b)
     return strcmp((*left)->name, (*right)->name);
 }
 
+/* The environment variable of one flag. */
 struct variable {
     const char *name;
-    bool is_used;
-    bool is_shadowed; /* the flag was given */
+    bool is_used;     /* it is set, and supplied the value */
+    bool is_shadowed; /* the flag is on the command line, so the variable is not read */
 };
 
-static enum err set_from(struct config *config, const struct config_row *row,
-                         struct variable *variable, struct errbuf *why)
+/* Sets the row's setting from its environment variable, unless the flag was given. Fills in *variable. */
+static enum err set_from_variable(struct config *config, const struct config_row *row,
+                                  struct variable *variable, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
     size_t index = config__row_index(row);
@@ -98,12 +100,12 @@ static enum err set_from(struct config *config, const struct config_row *row,
         return ERR_OK;
     }
     variable->is_used = true;
-    const char *oddity = config__oddity(value);
-    if (oddity != NULL) {
+    const char *odd_characters = config__describe_odd_characters(value);
+    if (odd_characters != NULL) {
         LOG_WARN(&priv->early,
                  "an environment variable contains unexpected characters; they are not stripped, "
                  "so check its value",
-                 log_str("variable-name", variable->name), log_str("part", oddity));
+                 log_str("variable-name", variable->name), log_str("part", odd_characters));
     }
     if (config__set_text(config, row, value, why) != ERR_OK) {
         return err_wrap(why, ERR_INVALID, "invalid value %s for %s", config__quote(config, value),
@@ -116,8 +118,8 @@ static enum err set_from(struct config *config, const struct config_row *row,
     return ERR_OK;
 }
 
-static const struct variable *find(const struct variable *variables, size_t count,
-                                   struct slice name)
+static const struct variable *find_variable(const struct variable *variables, size_t count,
+                                            struct slice name)
 {
     for (size_t i = 0; i < count; i++) {
         if (slice_eq_str(name, variables[i].name)) {
@@ -147,7 +149,8 @@ static void warn_of_unknown(const struct config *config, const char *text, struc
 
 /* Checks the whole environment. A variable whose flag is also given is fatal; an unknown ETCD_ variable gets a
  * warning. */
-static enum err verify(const struct config *config, const struct variable *variables, size_t count)
+static enum err check_environment(const struct config *config, const struct variable *variables,
+                                  size_t count)
 {
     const struct config_priv *priv = config->priv;
     const char *const *environ = priv->in->environ;
@@ -159,7 +162,7 @@ static enum err verify(const struct config *config, const struct variable *varia
             LOG_WARN(&priv->early, "found invalid environment variable",
                      log_str("environment-variable", text));
         }
-        const struct variable *variable = find(variables, count, name);
+        const struct variable *variable = find_variable(variables, count, name);
         if (slice_eq_str(name, PREFIX "VERSION") || (variable != NULL && variable->is_used)) {
             continue;
         }
@@ -194,10 +197,10 @@ FALLIBLE config__from_env(struct config *config, struct errbuf *why)
     }
     qsort(rows, count, sizeof(rows[0]), by_name);
     for (size_t i = 0; i < count; i++) {
-        if (set_from(config, rows[i], &variables[i], why) != ERR_OK) {
+        if (set_from_variable(config, rows[i], &variables[i], why) != ERR_OK) {
             failed = ERR_INVALID; /* upstream continues, and reports the last error */
         }
     }
-    TRY(verify(config, variables, count));
+    TRY(check_environment(config, variables, count));
     return failed;
 }

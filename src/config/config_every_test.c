@@ -79,7 +79,7 @@ static void expect_arrived(struct run *run, const struct config_row *row, const 
         today = config__row(row->successor);
     }
     if (row->kind != CONFIG_KIND_IGNORED) {
-        assert_string_equal(config__show(run->config, today), value);
+        assert_string_equal(config__value_text(run->config, today), value);
     }
 }
 
@@ -244,7 +244,8 @@ static bool has_effect(const struct config *defaults, const char *key, const cha
     bool differs = run.config == NULL;
     for (size_t i = 0; i < config__row_count && !differs; i++) {
         const struct config_row *row = &config__rows[i];
-        differs = strcmp(config__show(run.config, row), config__show(defaults, row)) != 0;
+        differs =
+            strcmp(config__value_text(run.config, row), config__value_text(defaults, row)) != 0;
     }
     if (differs) {
         expect_not_in(&run.err, "unknown key");
@@ -298,9 +299,10 @@ TEST(config_every, an_alias_applies_unless_the_key_itself_has_a_value)
     assert_int_equal(run.config->peer_tls.allowed_cns.count, 1);
     assert_string_equal(run.config->peer_tls.allowed_cns.items[0], "Example, Inc.");
     assert_int_equal(run.config->peer_tls.allowed_hostnames.count, 0);
-    assert_string_equal(config__show(run.config, config__row("listen-client-urls")),
+    assert_string_equal(config__value_text(run.config, config__row("listen-client-urls")),
                         "http://[::1]:1,unix:///s");
-    assert_string_equal(config__show(run.config, config__row("snapshot-catchup-entries")), "8");
+    assert_string_equal(config__value_text(run.config, config__row("snapshot-catchup-entries")),
+                        "8");
     expect_in(&run.err, "snapshot-catchup-entries is set too");
     expect_not_in(&run.err, "unknown key");
     run_fini(&run);

@@ -1,5 +1,8 @@
-/* Loads the YAML configuration file: sets each row of the flag table from its key. config_keys.c warns about unknown
- * keys. */
+/* Loads the YAML configuration file: for each row of the flag table (config_flags.c), finds the row's key and sets
+ * the value. config_keys.c warns about unknown keys.
+ *
+ * Upstream converts the YAML to JSON and decodes that into a Go struct. So keys match in any case, Go field names
+ * work as aliases, and the error messages are those of encoding/json. */
 #include "config/config_priv.h"
 
 #include <stdlib.h>
@@ -29,36 +32,40 @@ const struct config_alias config__aliases[] = {
 };
 const size_t config__alias_count = ARRAY_LEN(config__aliases);
 
-static bool is_folded(struct slice text, const char *key)
+static bool equals_ignoring_case(struct slice text, const char *key)
 {
     return text.len == strlen(key) && strncasecmp((const char *)text.data, key, text.len) == 0;
 }
 
 static const struct yaml_node *find_in_map(const struct yaml_node *map, const char *key,
-                                           bool folds);
+                                           bool ignores_case);
 
-/* YAML 1.1's merge key: `<<: *defaults`, or a list of such maps, of which the first counts. */
+/* If `pair` is a YAML 1.1 merge key (`<<: *defaults`, or a list of maps), returns the value of `key` in the first
+ * merged map that has it. Otherwise returns NULL. */
 static const struct yaml_node *find_merged(const struct yaml_pair *pair, const char *key,
-                                           bool folds)
+                                           bool ignores_case)
 {
     const struct yaml_node *merged = pair->value;
     if (!pair->key->is_merge_key) {
         return NULL;
     }
-    const struct yaml_node *found = find_in_map(merged, key, folds);
+    const struct yaml_node *found = find_in_map(merged, key, ignores_case);
     for (size_t i = 0; merged->kind == YAML_KIND_LIST && i < merged->count && found == NULL; i++) {
-        found = find_in_map(merged->items[i], key, folds);
+        found = find_in_map(merged->items[i], key, ignores_case);
     }
     return found;
 }
 
-/* Compatibility: go-yaml applies a map's keys in order, so a merge key overrides the keys before it. */
-static const struct yaml_node *find_in_map(const struct yaml_node *map, const char *key, bool folds)
+/* Returns the last value of `key` in the map, or NULL. Compatibility: go-yaml applies a map's keys in order, so a
+ * merge key overrides the keys before it. */
+static const struct yaml_node *find_in_map(const struct yaml_node *map, const char *key,
+                                           bool ignores_case)
 {
     for (size_t i = map->kind == YAML_KIND_MAP ? map->count : 0; i > 0; i--) {
         const struct yaml_pair *pair = &map->pairs[i - 1];
-        bool is_key = folds ? is_folded(pair->key->text, key) : slice_eq_str(pair->key->text, key);
-        const struct yaml_node *found = is_key ? pair->value : find_merged(pair, key, folds);
+        bool is_key = ignores_case ? equals_ignoring_case(pair->key->text, key)
+                                   : slice_eq_str(pair->key->text, key);
+        const struct yaml_node *found = is_key ? pair->value : find_merged(pair, key, ignores_case);
         if (found != NULL) {
             return found;
         }
@@ -101,7 +108,7 @@ const struct yaml_node *config__file_node(const struct config *config, const str
 }
 
 /* Rejects a section whose value is neither a map nor null, with upstream's error message. */
-static enum err check_maps(const struct yaml_node *root, struct errbuf *why)
+static enum err check_sections(const struct yaml_node *root, struct errbuf *why)
 {
     static const struct {
         const char *key;
@@ -134,11 +141,11 @@ static bool is_removed(const struct config_row *row)
 {
     static const char *const names[] = {"debug", "discovery", "discovery-fallback",
                                         "discovery-proxy", "log-package-levels"};
-    bool is_named = strncmp(row->name, "proxy", 5) == 0;
-    for (size_t i = 0; i < ARRAY_LEN(names) && !is_named; i++) {
-        is_named = strcmp(row->name, names[i]) == 0;
+    bool is_listed = strncmp(row->name, "proxy", 5) == 0;
+    for (size_t i = 0; i < ARRAY_LEN(names) && !is_listed; i++) {
+        is_listed = strcmp(row->name, names[i]) == 0;
     }
-    return is_named || row->successor != NULL;
+    return is_listed || row->successor != NULL;
 }
 
 static bool is_empty(const struct yaml_node *node)
@@ -150,7 +157,7 @@ static bool is_empty(const struct yaml_node *node)
 
 static void warn_of_ignored(struct config_priv *priv, const char *key, const char *reason)
 {
-    priv->lost_settings++;
+    priv->suspect_setting_count++;
     LOG_WARN(&priv->early, "ignoring a key of the configuration file", log_str("key", key),
              log_str("reason", reason));
 }
@@ -161,12 +168,13 @@ static const char *field_text(const struct yaml_node *map, const char *key)
     return node != NULL && node->kind == YAML_KIND_STRING ? (const char *)node->text.data : "";
 }
 
-/* Converts a list of Go's url.URL, [{Scheme: http, Host: "a:1"}], to comma-separated text. */
+/* Converts a list of Go's url.URL, [{Scheme: http, Host: "a:1"}], to comma-separated text. Returns `list` itself if
+ * the text would be too long. */
 static const struct yaml_node *urls_as_text(struct arena *arena, const struct yaml_node *list)
 {
     struct yaml_node *node = ARENA_NEW(arena, struct yaml_node);
     struct buf text = {0};
-    /* YAML aliases may repeat a large value. */
+    /* Bound the length, because YAML aliases may repeat a large value. */
     for (size_t i = 0; i < list->count && text.len <= YAML_LEN_MAX; i++) {
         const struct yaml_node *url = list->items[i];
         buf_printf(&text, "%s%s://%s%s", i == 0 ? "" : ",", field_text(url, "Scheme"),
@@ -175,9 +183,9 @@ static const struct yaml_node *urls_as_text(struct arena *arena, const struct ya
     *node = (struct yaml_node){.kind = YAML_KIND_STRING,
                                .line = list->line,
                                .text = slice_str(arena_strndup(arena, buf_cstr(&text), text.len))};
-    bool is_whole = text.len <= YAML_LEN_MAX;
+    bool fits = text.len <= YAML_LEN_MAX;
     buf_fini(&text);
-    return is_whole ? node : list;
+    return fits ? node : list;
 }
 
 static const struct yaml_node *list_of_one(struct arena *arena, const struct yaml_node *item)
@@ -198,22 +206,23 @@ static const struct yaml_node *find_value(struct config_priv *priv, const struct
     const struct yaml_node *node = key[0] == 0 ? NULL : find_path(root, key);
     for (size_t i = 0; i < config__alias_count; i++) {
         const struct config_alias *alias = &config__aliases[i];
-        const struct yaml_node *other =
+        const struct yaml_node *alias_value =
             strcmp(alias->row_name, row->name) == 0 ? find_path(root, alias->key) : NULL;
-        if (is_empty(other)) {
+        if (is_empty(alias_value)) {
             continue;
         }
         if (!is_empty(node)) {
             warn_of_ignored(priv, alias->key, arena_printf(&priv->arena, "%s is set too", key));
-        } else if (row->kind == CONFIG_KIND_URLS && other->kind == YAML_KIND_LIST) {
-            node = urls_as_text(&priv->arena, other);
+        } else if (row->kind == CONFIG_KIND_URLS && alias_value->kind == YAML_KIND_LIST) {
+            node = urls_as_text(&priv->arena, alias_value);
         } else {
-            node = alias->is_one_item ? list_of_one(&priv->arena, other) : other;
+            node = alias->is_one_item ? list_of_one(&priv->arena, alias_value) : alias_value;
         }
     }
     return node;
 }
 
+/* Sets one setting from the file, if the file has it. An invalid value of a removed setting only logs a warning. */
 static enum err set_row(struct config *config, const struct config_row *row,
                         const struct yaml_node *root, struct errbuf *why)
 {
@@ -234,6 +243,7 @@ static enum err set_row(struct config *config, const struct config_row *row,
                  log_str("setting", key), log_str("reason", why->text));
         return ERR_OK;
     }
+    /* Log the key and line if the error message does not name the key. */
     if (err != ERR_OK && strstr(why->text, key) == NULL) {
         LOG_WARN(&priv->early, "invalid value in the configuration file", log_str("key", key),
                  log_u64("line", node->line));
@@ -249,7 +259,8 @@ static bool has_discovery(const struct config *config)
            config->discovery_endpoints.count > 0 || config->join.count > 0;
 }
 
-static enum err load(struct config *config, const struct buf *text, struct errbuf *why)
+/* Parses the text and sets every row. Then adjusts the defaults that depend on the values of the file. */
+static enum err load_text(struct config *config, const struct buf *text, struct errbuf *why)
 {
     const struct yaml_node *root;
     if (yaml_parse(&config->priv->arena, buf_slice(text), &root, why) != ERR_OK) {
@@ -263,7 +274,7 @@ static enum err load(struct config *config, const struct buf *text, struct errbu
     }
     config->priv->file = root;
     config->priv->second_document_line = yaml_second_document_line(buf_slice(text));
-    TRY(check_maps(root, why));
+    TRY(check_sections(root, why));
     for (size_t i = 0; i < config__row_count; i++) {
         TRY(set_row(config, &config__rows[i], root, why));
     }
@@ -284,7 +295,7 @@ FALLIBLE config__from_file(struct config *config, const char *path, struct errbu
     struct buf text = {0};
     enum err err = disk_read_file(config->priv->in->disk, path, YAML_LEN_MAX, &text, why);
     if (err == ERR_OK) {
-        err = load(config, &text, why);
+        err = load_text(config, &text, why);
     } else {
         err = logging_open_error(err, path, why);
     }

@@ -1,4 +1,9 @@
-/* The table of flags: etcd's names and defaults, in the order of its help. */
+/* The table of flags: etcd's names and defaults, in the order of its help. struct config_row documents the fields:
+ *
+ *   AT()        the member of struct config that holds the value
+ *   .initial    the default; .shown replaces it in --help
+ *   .key        the key in the configuration file, if it is not the flag's name; "" if the file cannot set it
+ *   .guard      marks a setting that protects data or access, which --config-file must not override unnoticed */
 #include "config/config_priv.h"
 
 #define AT(member) .offset = offsetof(struct config, member)

@@ -10,7 +10,7 @@ enum stage {
     STAGE_BETA,
 };
 
-/* Indexes into `names`, which is in alphabetical order: the groups, and then the gates. */
+/* Indexes into `gate_table`, which is in alphabetical order: the groups, and then the gates. */
 enum {
     NAME_ALL_ALPHA,
     NAME_ALL_BETA,
@@ -20,10 +20,10 @@ enum {
 static const struct {
     const char *name;
     enum stage stage;
-    bool initial;
+    bool default_value;
     const char *deprecated_flag; /* the deprecated flag that the gate replaces, or NULL */
     const char *note;            /* The help prints this after the gate, unless it is NULL. */
-} names[CONFIG_GATE_NAMES_MAX] = {
+} gate_table[CONFIG_GATE_NAMES_MAX] = {
     [NAME_ALL_ALPHA] = {"AllAlpha", STAGE_ALPHA, false, NULL, NULL},
     [NAME_ALL_BETA] = {"AllBeta", STAGE_BETA, false, NULL, NULL},
     [NAME_FIRST_GATE + CONFIG_GATE_COMPACT_HASH_CHECK] = {"CompactHashCheck", STAGE_ALPHA, false,
@@ -60,12 +60,12 @@ static const struct {
 
 void config__gates_help(struct buf *out, const char *indent)
 {
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        buf_printf(out, "%s%s=true|false (%s - default=%s)\n", indent, names[i].name,
-                   names[i].stage == STAGE_ALPHA ? "ALPHA" : "BETA",
-                   names[i].initial ? "true" : "false");
-        if (names[i].note != NULL) {
-            buf_printf(out, "%s  %s\n", indent, names[i].note);
+    for (size_t i = 0; i < ARRAY_LEN(gate_table); i++) {
+        buf_printf(out, "%s%s=true|false (%s - default=%s)\n", indent, gate_table[i].name,
+                   gate_table[i].stage == STAGE_ALPHA ? "ALPHA" : "BETA",
+                   gate_table[i].default_value ? "true" : "false");
+        if (gate_table[i].note != NULL) {
+            buf_printf(out, "%s  %s\n", indent, gate_table[i].note);
         }
     }
 }
@@ -95,8 +95,8 @@ static enum err set_pair(enum config_gate_state *state, struct slice pair, struc
         buf_fini(&quoted);
         return err;
     }
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        if (slice_eq_str(name, names[i].name)) {
+    for (size_t i = 0; i < ARRAY_LEN(gate_table); i++) {
+        if (slice_eq_str(name, gate_table[i].name)) {
             state[i] = on ? CONFIG_GATE_ON : CONFIG_GATE_OFF;
             return ERR_OK;
         }
@@ -105,12 +105,12 @@ static enum err set_pair(enum config_gate_state *state, struct slice pair, struc
 }
 
 /* Copies the state of each group to the gates of its stage that are unset. */
-static void spread_groups(enum config_gate_state *state)
+static void apply_groups(enum config_gate_state *state)
 {
     for (size_t group = 0; group < NAME_FIRST_GATE; group++) {
-        for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-            bool is_member = names[i].stage == names[group].stage && i != group;
-            if (is_member && state[i] == CONFIG_GATE_UNSET) {
+        for (size_t i = 0; i < ARRAY_LEN(gate_table); i++) {
+            bool is_in_group = gate_table[i].stage == gate_table[group].stage && i != group;
+            if (is_in_group && state[i] == CONFIG_GATE_UNSET) {
                 state[i] = state[group];
             }
         }
@@ -121,6 +121,7 @@ FALLIBLE config__gates_set(struct config *config, struct slice text, struct errb
 {
     enum config_gate_state state[CONFIG_GATE_NAMES_MAX];
     struct config_priv *priv = config->priv;
+    /* Work on a copy, so that an invalid list changes no gate. */
     memcpy(state, priv->gates, sizeof(state));
     if (text.len > 0) {
         const char *typed = arena_strndup(&priv->arena, (const char *)text.data, text.len);
@@ -135,16 +136,16 @@ FALLIBLE config__gates_set(struct config *config, struct slice text, struct errb
             TRY(set_pair(state, pair, why));
         }
     }
-    spread_groups(state);
+    apply_groups(state);
     memcpy(priv->gates, state, sizeof(state));
     return ERR_OK;
 }
 
 /* ---- effective values ------------------------------------------------------------------------ */
 
-static bool enabled(const struct config_priv *priv, size_t i)
+static bool is_enabled(const struct config_priv *priv, size_t i)
 {
-    return priv->gates[i] == CONFIG_GATE_UNSET ? names[i].initial
+    return priv->gates[i] == CONFIG_GATE_UNSET ? gate_table[i].default_value
                                                : priv->gates[i] == CONFIG_GATE_ON;
 }
 
@@ -152,10 +153,10 @@ static bool enabled(const struct config_priv *priv, size_t i)
 static const char *gates_text(struct config *config)
 {
     struct buf text = {0};
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(gate_table); i++) {
         enum config_gate_state state = config->priv->gates[i];
         if (state != CONFIG_GATE_UNSET) {
-            buf_printf(&text, "%s%s=%s", text.len == 0 ? "" : ",", names[i].name,
+            buf_printf(&text, "%s%s=%s", text.len == 0 ? "" : ",", gate_table[i].name,
                        state == CONFIG_GATE_ON ? "true" : "false");
         }
     }
@@ -167,28 +168,31 @@ static const char *gates_text(struct config *config)
 FALLIBLE config__gates_finish(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
-    enum config_gate_state carried[CONFIG_GATE_NAMES_MAX];
-    memcpy(carried, priv->gates, sizeof(carried));
-    /* Conflicts are searched for in the file's literal text, or, with flags, in the gates that ended up set. */
+    enum config_gate_state merged[CONFIG_GATE_NAMES_MAX];
+    memcpy(merged, priv->gates, sizeof(merged));
+    /* A deprecated flag conflicts with its gate if `given` names that gate. `given` is the literal text of the
+     * configuration file or, without a file, the list of the gates that are set. */
     const char *given = priv->gates_given != NULL ? priv->gates_given : gates_text(config);
-    for (size_t i = NAME_FIRST_GATE; i < ARRAY_LEN(names); i++) {
-        if (names[i].deprecated_flag == NULL || !config__given(config, names[i].deprecated_flag)) {
+    for (size_t i = NAME_FIRST_GATE; i < ARRAY_LEN(gate_table); i++) {
+        if (gate_table[i].deprecated_flag == NULL ||
+            !config__given(config, gate_table[i].deprecated_flag)) {
             continue;
         }
+        /* priv->old holds the values of the deprecated flags. */
         bool on = priv->old.gates[i - NAME_FIRST_GATE];
-        if (strstr(given, names[i].name) != NULL) {
-            const char *now = enabled(priv, i) ? "true" : "false";
+        if (strstr(given, gate_table[i].name) != NULL) {
+            const char *gate_value = is_enabled(priv, i) ? "true" : "false";
             return errf(why, ERR_INVALID,
                         "cannot specify both flags: --%s=%s and --feature-gates=%s=%s at the same "
                         "time, please just use --feature-gates=%s=%s",
-                        names[i].deprecated_flag, on ? "true" : "false", names[i].name, now,
-                        names[i].name, now);
+                        gate_table[i].deprecated_flag, on ? "true" : "false", gate_table[i].name,
+                        gate_value, gate_table[i].name, gate_value);
         }
-        carried[i] = on ? CONFIG_GATE_ON : CONFIG_GATE_OFF;
+        merged[i] = on ? CONFIG_GATE_ON : CONFIG_GATE_OFF;
     }
-    memcpy(priv->gates, carried, sizeof(carried));
+    memcpy(priv->gates, merged, sizeof(merged));
     for (size_t gate = 0; gate < CONFIG_GATE_COUNT; gate++) {
-        config->gates[gate] = enabled(priv, NAME_FIRST_GATE + gate);
+        config->gates[gate] = is_enabled(priv, NAME_FIRST_GATE + gate);
         config->gates_set_off[gate] = priv->gates[NAME_FIRST_GATE + gate] == CONFIG_GATE_OFF;
     }
     config->gates_text = gates_text(config);

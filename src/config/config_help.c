@@ -29,6 +29,7 @@ void config__usage(struct buf *out)
              "  etcd grpc-proxy start --endpoints=10.0.0.1:2379 --listen-addr=127.0.0.1:23790\n\n");
 }
 
+/* Appends the help text, with each line indented. */
 static void append_help(struct buf *out, const char *help)
 {
     buf_append_str(out, INDENT);
@@ -41,7 +42,7 @@ static void append_help(struct buf *out, const char *help)
     buf_append_byte(out, '\n');
 }
 
-static const char *shown(const struct config_row *row)
+static const char *displayed_default(const struct config_row *row)
 {
     const char *text = row->shown != NULL ? row->shown : row->initial;
     return text == NULL ? "" : text;
@@ -80,6 +81,7 @@ static bool is_deprecated(const struct config_row *row)
  * *section_out is the heading to print above it, or NULL. */
 static const struct config_row *row_at(size_t index, const char **section_out)
 {
+    /* The first pass counts the current flags, and the second the deprecated ones. */
     for (int deprecated = 0; deprecated < 2; deprecated++) {
         const char *section = deprecated ? "Deprecated aliases, and flags without effect" : NULL;
         for (size_t i = 0; i < config__flag_count(); i++) {
@@ -112,7 +114,7 @@ bool config_flag_at(size_t index, struct config_flag *out)
     *out = (struct config_flag){
         .section = section,
         .name = row->name,
-        .initial = shown(row),
+        .initial = displayed_default(row),
         .help = row->help,
         .is_bool = row->kind == CONFIG_KIND_BOOL || row->kind == CONFIG_KIND_GATE,
         .is_deprecated = is_deprecated(row),

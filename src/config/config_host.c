@@ -105,10 +105,11 @@ const char *config__default_host(struct disk *disk, struct arena *arena, struct 
         read_table(disk, "/proc/net/fib_trie", &trie, why) != ERR_OK) {
         goto out;
     }
+    /* Set the error in advance; the caller reads it only if no host is found. */
     errf(why, ERR_NOT_FOUND, "could not find default route");
     size_t count = parse_routes(buf_slice(&table), routes);
     for (size_t i = 0; i < count && host == NULL; i++) {
-        if (routes[i].target == 0 && routes[i].mask == 0) {
+        if (routes[i].target == 0 && routes[i].mask == 0) { /* a default route */
             host = find_local(buf_slice(&trie), routes, count, routes[i].device, arena);
         }
     }

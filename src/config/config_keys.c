@@ -2,7 +2,10 @@
  * misspelled name was probably meant to be.
  *
  * Compatibility: upstream silently ignores unknown keys, so a member with "data-dirr" starts with an empty data
- * directory elsewhere. It also ignores a repeated key and a second YAML document, which get warnings here too. */
+ * directory elsewhere. It also ignores a repeated key and a second YAML document, which get warnings here too.
+ *
+ * A "path" is a key with its sections, as in "peer-transport-security.cert-file". A row is one setting's entry in the
+ * flag table. Each warning that increments priv->suspect_setting_count makes --check-config fail. */
 #include "config/config_priv.h"
 
 #include "base/edits.h"
@@ -11,7 +14,8 @@
 
 #include <strings.h>
 
-#define PART_LEN_MIN 5 /* "name" and "file" are parts of too many names */
+/* The minimum length of a partial name (is_partial_name()): "name" and "file" are parts of too many names. */
+#define PART_LEN_MIN 5
 #define DISTANCE_MAX 3 /* maximum edit distance of a suggestion */
 /* The maximum number of keys that get a warning. It bounds the work: each is compared with every known key. */
 #define WARNINGS_MAX 32
@@ -23,42 +27,44 @@
 
 /* Returns true if `typed` is the leading or trailing words of `candidate`, in the same section, as "ca-file" is of
  * "trusted-ca-file". */
-static bool is_part(const char *typed, const char *candidate)
+static bool is_partial_name(const char *typed, const char *candidate)
 {
     const char *typed_dot = strrchr(typed, '.');
     const char *dot = strrchr(candidate, '.');
-    size_t section = typed_dot == NULL ? 0 : (size_t)(typed_dot - typed) + 1;
-    size_t typed_len = strlen(typed) - section;
+    size_t section_len = typed_dot == NULL ? 0 : (size_t)(typed_dot - typed) + 1;
+    size_t typed_len = strlen(typed) - section_len;
     size_t len = strlen(candidate);
-    if (section != (dot == NULL ? 0 : (size_t)(dot - candidate) + 1) ||
-        strncmp(typed, candidate, section) != 0 || typed_len < PART_LEN_MIN ||
-        len <= section + typed_len) {
+    /* Both must be in the same section, and `typed` must be long enough, but shorter than `candidate`. */
+    if (section_len != (dot == NULL ? 0 : (size_t)(dot - candidate) + 1) ||
+        strncmp(typed, candidate, section_len) != 0 || typed_len < PART_LEN_MIN ||
+        len <= section_len + typed_len) {
         return false;
     }
     const char *tail = candidate + len - typed_len;
-    return (tail[-1] == '-' && strcmp(tail, typed + section) == 0) ||
-           (strncmp(candidate, typed, section + typed_len) == 0 &&
-            candidate[section + typed_len] == '-');
+    return (tail[-1] == '-' && strcmp(tail, typed + section_len) == 0) ||
+           (strncmp(candidate, typed, section_len + typed_len) == 0 &&
+            candidate[section_len + typed_len] == '-');
 }
 
+/* The search for the known name that is most similar to `typed`. */
 struct nearest {
     const char *typed;
     const char *found; /* the best suggestion so far, or NULL */
-    size_t edits;
+    size_t edits;      /* the edit distance of `found`; initially the maximum allowed */
 };
 
 /* Makes `meant` the suggestion if `candidate` is the closest match so far, and within the allowed edit distance. */
 static void consider(struct nearest *nearest, const char *candidate, const char *meant)
 {
     size_t edits =
-        is_part(nearest->typed, candidate) ? 1 : edit_distance(nearest->typed, candidate);
+        is_partial_name(nearest->typed, candidate) ? 1 : edit_distance(nearest->typed, candidate);
     if (edits < nearest->edits || (edits == nearest->edits && nearest->found == NULL)) {
         nearest->edits = edits;
         nearest->found = meant;
     }
 }
 
-static struct nearest nearest_to(const char *typed)
+static struct nearest nearest_init(const char *typed)
 {
     size_t edits_max = strlen(typed) / 3;
     return (struct nearest){.typed = typed, .edits = MIN(edits_max, DISTANCE_MAX)};
@@ -71,7 +77,7 @@ static bool is_current(const struct config_row *row)
 
 const char *config__nearest_flag(const char *name)
 {
-    struct nearest nearest = nearest_to(name);
+    struct nearest nearest = nearest_init(name);
     for (size_t i = 0; i < config__flag_count(); i++) {
         if (is_current(&config__rows[i])) {
             consider(&nearest, config__rows[i].name, config__rows[i].name);
@@ -84,7 +90,7 @@ const char *config__nearest_flag(const char *name)
  * section. */
 static const char *nearest_key(const struct config *config, const char *path)
 {
-    struct nearest nearest = nearest_to(path);
+    struct nearest nearest = nearest_init(path);
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
         const char *key = config__key(row);
@@ -119,7 +125,7 @@ static bool is_in_section(const char *key, const char *section)
 }
 
 /* Classifies a key. For KEY_SETTING, *row_out is set to the setting's row. */
-static enum key_kind kind_of(const char *path, const struct config_row **row_out)
+static enum key_kind classify_key(const char *path, const struct config_row **row_out)
 {
     enum key_kind kind = KEY_UNKNOWN;
     for (size_t i = 0; i < config__row_count; i++) {
@@ -149,7 +155,7 @@ static enum key_kind kind_of(const char *path, const struct config_row **row_out
 }
 
 /* Names an invisible or typographic character that a word processor left in the text, or NULL. */
-static const char *odd_character(struct slice text)
+static const char *find_odd_character(struct slice text)
 {
     while (text.len > 0) {
         uint32_t rune;
@@ -169,7 +175,7 @@ static const char *odd_character(struct slice text)
     return NULL;
 }
 
-const char *config__oddity(const char *value)
+const char *config__describe_odd_characters(const char *value)
 {
     size_t len = strlen(value);
     bool is_quoted = len > 1 && (value[0] == '"' || value[0] == '\'') && value[len - 1] == value[0];
@@ -177,16 +183,17 @@ const char *config__oddity(const char *value)
         return "quotes around it";
     }
     return len > 0 && value[len - 1] == '\r' ? "a Windows line ending"
-                                             : odd_character(slice_str(value));
+                                             : find_odd_character(slice_str(value));
 }
 
-static void check_value(const struct log *log, const char *path, const struct yaml_node *node)
+/* Warns if a string in the value contains an invisible or typographic character. */
+static void check_characters(const struct log *log, const char *path, const struct yaml_node *node)
 {
     struct slice text = node->text;
     text.len = MIN(text.len, SCANNED_LEN_MAX);
-    const char *odd = node->kind == YAML_KIND_STRING ? odd_character(text) : NULL;
+    const char *odd = node->kind == YAML_KIND_STRING ? find_odd_character(text) : NULL;
     for (size_t i = 0; node->kind == YAML_KIND_LIST && i < node->count; i++) {
-        check_value(log, path, node->items[i]);
+        check_characters(log, path, node->items[i]);
     }
     if (odd != NULL) {
         LOG_WARN(log,
@@ -196,7 +203,8 @@ static void check_value(const struct log *log, const char *path, const struct ya
     }
 }
 
-/* Nothing expands a value, so a member would start empty in a directory with that literal name. */
+/* Warns if a string in the value contains $VAR, ~ or the like. Nothing expands it, so a member could start empty in
+ * a directory with that literal name. */
 static void check_expansion(const struct config *config, const char *path,
                             const struct yaml_node *node)
 {
@@ -204,7 +212,7 @@ static void check_expansion(const struct config *config, const char *path,
         check_expansion(config, path, node->items[i]);
     }
     if (node->kind == YAML_KIND_STRING && env_file_has_expansion(node->text) &&
-        ++config->priv->lost_settings <= WARNINGS_MAX) {
+        ++config->priv->suspect_setting_count <= WARNINGS_MAX) {
         struct log log = config_log(config);
         LOG_WARN(&log,
                  "the configuration file expands no variable, command, ~ or %H; write the result",
@@ -212,31 +220,35 @@ static void check_expansion(const struct config *config, const char *path,
     }
 }
 
-/* Compatibility: upstream reads a plain number as nanoseconds, but a user who writes 5 means another unit. */
+/* Warns of a duration that seems to lack its unit. Compatibility: upstream reads a plain number as nanoseconds, but
+ * a user who writes 5 means another unit. */
 static void check_duration(const struct config *config, const struct config_row *row,
                            const struct yaml_node *node)
 {
     if (config__lacks_unit(row, node)) {
         struct log log = config_log(config);
-        config->priv->lost_settings++;
+        config->priv->suspect_setting_count++;
         LOG_WARN(&log,
-                 row->is_own ? "ignoring a duration without a unit, such as 30s or 1h"
-                             : "a duration without a unit is interpreted as nanoseconds",
+                 row->is_own_duration ? "ignoring a duration without a unit, such as 30s or 1h"
+                                      : "a duration without a unit is interpreted as nanoseconds",
                  log_str("key", config__key(row)), log_u64("line", node->line));
     }
 }
 
+/* Warns of a key that sets nothing, and suggests the nearest valid key. */
 static void warn_of_key(const struct config *config, const char *path, enum key_kind kind,
                         uint32_t line)
 {
     struct log log = config_log(config);
     const struct log_field none = {.kind = LOG_KIND_SKIP};
     const char *nearest = nearest_key(config, path);
-    const char *odd = odd_character(slice_str(path));
+    const char *odd = find_odd_character(slice_str(path));
     const struct config_row *meant = NULL;
-    if (kind == KEY_UNKNOWN && nearest != NULL && kind_of(nearest, &meant) == KEY_SETTING &&
-        meant->guard == CONFIG_GUARD_START && !config__differs(config, meant)) {
-        config__note_lost_guard(config, path);
+    /* If the key is a misspelling of a setting that protects data or access, and that setting is still at its
+     * default, make a first start fail. */
+    if (kind == KEY_UNKNOWN && nearest != NULL && classify_key(nearest, &meant) == KEY_SETTING &&
+        meant->guard == CONFIG_GUARD_START && !config__is_non_default(config, meant)) {
+        config__fail_first_start(config, path);
     }
     if (kind == KEY_FLAG_ONLY) {
         LOG_WARN(&log,
@@ -250,7 +262,7 @@ static void warn_of_key(const struct config *config, const char *path, enum key_
     }
 }
 
-/* Reports each key of an ignored section as ignored too. */
+/* Passes each key of an ignored section to cert_auth.c, which detects ignored certificate requirements. */
 static void note_ignored_section(const struct config *config, const char *path,
                                  const struct yaml_node *map)
 {
@@ -262,7 +274,8 @@ static void note_ignored_section(const struct config *config, const char *path,
     }
 }
 
-/* Keys match in any case, as in find_key(). Only known keys are passed, which bounds the work. */
+/* Warns if a later key or merge key of the map repeats the key at `index`, ignoring case. Only known keys are
+ * checked, which bounds the work. */
 static void check_repeated(const struct config *config, const struct yaml_node *map, size_t index,
                            const char *path)
 {
@@ -275,7 +288,7 @@ static void check_repeated(const struct config *config, const struct yaml_node *
             continue;
         }
         config__note_ignored_key(config, path, map->pairs[index].value);
-        if (++config->priv->lost_settings <= WARNINGS_MAX) {
+        if (++config->priv->suspect_setting_count <= WARNINGS_MAX) {
             struct log log = config_log(config);
             note_ignored_section(config, path, map->pairs[index].value);
             LOG_WARN(
@@ -294,7 +307,7 @@ static void check_repeated(const struct config *config, const struct yaml_node *
 static void check_map(const struct config *config, const struct yaml_node *map, const char *section,
                       unsigned depth, size_t *unknown);
 
-/* The value of "<<" is a map or a list of maps. Overriding a merged key after it is no duplicate. */
+/* Checks the maps that a merge key ("<<") includes. Its value is a map or a list of maps. */
 static void check_merged(const struct config *config, const struct yaml_node *merged,
                          const char *section, unsigned depth, size_t *unknown)
 {
@@ -316,12 +329,13 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
             arena_printf(&config->priv->arena, "%s%.*s", section, EDITS_LEN_MAX, key);
         const struct config_row *row = NULL;
         /* "section.key" is only how messages name a nested key; as a literal key it sets nothing. */
-        enum key_kind kind = strchr(key, '.') != NULL ? KEY_UNKNOWN : kind_of(path, &row);
-        /* "<<" merges another map. By convention, the keys of maps that exist only to be merged begin with "x-". */
+        enum key_kind kind = strchr(key, '.') != NULL ? KEY_UNKNOWN : classify_key(path, &row);
+        /* "<<" includes the keys of other maps. */
         if (pair->key->is_merge_key) {
             check_merged(config, pair->value, section, depth, unknown);
             continue;
         }
+        /* By convention, "x-" keys hold maps that exist only to be merged. */
         if (strncmp(key, "x-", 2) == 0) {
             continue;
         }
@@ -332,7 +346,7 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
             const char *inner = arena_printf(&config->priv->arena, "%s.", path);
             check_map(config, pair->value, inner, depth + 1, unknown);
         } else if (kind == KEY_SETTING) {
-            check_value(&log, path, pair->value);
+            check_characters(&log, path, pair->value);
             check_duration(config, row, pair->value);
             /* A password may contain any character. */
             if (row != NULL && !config__is_secret(slice_str(row->name))) {
@@ -354,7 +368,7 @@ size_t config__warn_of_keys(const struct config *config, const struct yaml_node 
     size_t unknown = 0;
     struct log log = config_log(config);
     if (config->priv->second_document_line != 0) {
-        config->priv->lost_settings++;
+        config->priv->suspect_setting_count++;
         LOG_WARN(&log,
                  "ignoring everything after the first YAML document of the configuration file",
                  log_u64("line", config->priv->second_document_line));

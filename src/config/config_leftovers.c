@@ -1,7 +1,8 @@
-/* Characters that a template, a YAML block scalar or a Windows editor leaves in a value.
+/* Detects "leftovers": characters that a template, a YAML block scalar or a Windows editor leaves in a value.
  *
- * Nothing strips them, because a member may have its data in a directory with such a name. For the same reason, adding
- * or removing them must not start that member empty in another directory. */
+ * Nothing strips them, because a member may already have its data in a directory with such a name. Adding or
+ * removing them must not start that member empty in another directory, so config_check_data_dir() looks for a
+ * "twin": a directory that has a database, and whose name differs from --data-dir only in such characters. */
 #include "config/config_priv.h"
 
 #include "base/text/gotext.h"
@@ -11,6 +12,7 @@
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
+/* Describes the leftover in `value` for a warning, or returns NULL. */
 static const char *leftover_in(const char *value)
 {
     struct slice text = slice_str(value);
@@ -26,15 +28,16 @@ static const char *leftover_in(const char *value)
     if (go_trim_space(text).len != text.len) {
         return "a leading or trailing space";
     }
-    return placeholder != NULL && strstr(placeholder, "}}") != NULL ? "a template placeholder"
-                                                                    : config__oddity(value);
+    return placeholder != NULL && strstr(placeholder, "}}") != NULL
+               ? "a template placeholder"
+               : config__describe_odd_characters(value);
 }
 
-const char *config__leftover(const struct config *config, const struct config_row *row)
+const char *config__describe_leftover(const struct config *config, const struct config_row *row)
 {
     const void *value = config__value(config, row);
-    /* The parsers of --initial-cluster and of the rotation JSON skip white space, and a password may contain any
-     * character. */
+    /* Skip --initial-cluster and the rotation JSON, whose parsers ignore white space, and passwords, which may
+     * contain any character. */
     if (value == &config->initial_cluster || value == &config->log_rotation_config_json ||
         config__is_secret(slice_str(row->name)) || !config__given(config, row->name)) {
         return NULL;
@@ -76,7 +79,7 @@ struct twin_search {
     const char *clean; /* the data directory, after clean_path() */
     /* The directory that is being listed, with its slash; "" for the current one. */
     const char *prefix;
-    const char *found;
+    const char *found; /* the twin, or NULL */
 };
 
 static bool has_database(struct twin_search *search, const char *dir)
@@ -94,10 +97,11 @@ static void consider_twin(const char *name, void *ctx)
     }
 }
 
+/* Looks for a twin among the entries of the directory `prefix`. */
 static void search_twins(struct twin_search *search, const char *prefix)
 {
     search->prefix = prefix;
-    /* The directory may not exist yet, or allow no listing. Neither may prevent a first start. */
+    /* Ignore errors: a directory that is missing or cannot be listed must not prevent a first start. */
     enum err err =
         disk_list(search->disk, prefix[0] == 0 ? "." : prefix, consider_twin, search, NULL);
     (void)err;
@@ -114,7 +118,7 @@ FALLIBLE config_check_data_dir(const struct config *config, struct disk *disk, s
         const char *slash = strrchr(search.clean, '/');
         size_t parent_len = slash == NULL ? 0 : (size_t)(slash - search.clean) + 1;
         search_twins(&search, arena_strndup(arena, search.clean, parent_len));
-        /* After a final slash, the leftover is the whole name of a subdirectory. */
+        /* Also search inside the directory: with "/var/lib/etcd/\r", the leftover is the name of a subdirectory. */
         search_twins(&search, arena_printf(arena, "%s/", search.clean));
     }
     if (search.found != NULL) {

@@ -60,8 +60,9 @@ struct config_row {
     const char *warning;   /* logged when it is given; NULL: none */
     enum config_gate gate; /* CONFIG_KIND_GATE */
     enum config_guard guard;
-    bool is_own;  /* CONFIG_KIND_DURATION: not upstream's flag, so base/text/duration.h parses it */
-    bool is_size; /* CONFIG_KIND_UINT: not upstream's flag, so base/text/size.h parses it */
+    bool
+        is_own_duration; /* CONFIG_KIND_DURATION: not upstream's flag, so base/text/duration.h parses it */
+    bool is_size;        /* CONFIG_KIND_UINT: not upstream's flag, so base/text/size.h parses it */
     bool is_file_only; /* it has no flag or variable; these rows are the last in the table */
 };
 
@@ -150,8 +151,9 @@ struct config_priv {
     size_t unknown_keys;           /* in the configuration file */
     uint32_t second_document_line; /* of the file; 0: it has one document */
     /* The number of other settings that were logged as ineffective or implausible. They fail --check-config. */
-    size_t lost_settings;
-    const char *overridden; /* the names for config_check_first_start(); NULL: none */
+    size_t suspect_setting_count;
+    /* The guarded settings that the file overrides or misspells, for config_check_first_start(); NULL: none. */
+    const char *overridden;
     /* A flag, variable or key that requires certificates, but sets nothing; NULL: none. */
     const char *ignored_cert_auth[CONFIG_PORT_COUNT];
     const char *cert_auth_faults[CONFIG_PORT_COUNT]; /* each with its remedy; NULL: none */
@@ -168,15 +170,16 @@ struct config_priv {
 /* Returns the row with this name, or NULL. */
 const struct config_row *config__row(const char *name);
 size_t config__row_index(const struct config_row *row);
+/* Returns true if a flag, a variable or the file has set the setting with this name. */
 bool config__given(const struct config *config, const char *name);
 /* The setting as the user typed it: "--cert-file", "ETCD_CERT_FILE" or, in the file,
  * "client-transport-security.cert-file"; under its deprecated alias if that was used. */
-const char *config__typed(const struct config *config, const struct config_row *row);
+const char *config__name_as_typed(const struct config *config, const struct config_row *row);
 /* The row's key in the file; "" when it has none. */
 const char *config__key(const struct config_row *row);
 
 /* Where the row's value lives. */
-void *config__place(struct config *config, const struct config_row *row);
+void *config__mutable_value(struct config *config, const struct config_row *row);
 const void *config__value(const struct config *config, const struct config_row *row);
 
 /* Sets every value to its default. */
@@ -198,18 +201,18 @@ bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_
 const char *config__upstream_origins(const struct config *config);
 
 /* Returns false unless the node is a whole number. */
-bool config__whole(const struct yaml_node *node, int64_t *out);
+bool config__node_integer(const struct yaml_node *node, int64_t *out);
 /* Returns true if the value is not the default. It is false for the row of a deprecated alias. */
-bool config__differs(const struct config *config, const struct config_row *row);
+bool config__is_non_default(const struct config *config, const struct config_row *row);
 
 /* What encoding/json calls the node's kind: "string", "array". */
 const char *config__kind_name(const struct yaml_node *node);
 
 /* Formats the value as a flag would take it. The configuration owns the result. */
-const char *config__show(const struct config *config, const struct config_row *row);
-/* Like config__show(), but allocates in `arena`. */
-const char *config__show_in(const struct config *config, const struct config_row *row,
-                            struct arena *arena);
+const char *config__value_text(const struct config *config, const struct config_row *row);
+/* Like config__value_text(), but allocates in `arena`. */
+const char *config__value_text_in(const struct config *config, const struct config_row *row,
+                                  struct arena *arena);
 
 /* Splits `text` at commas and trims the items. With `sorted`, also sorts them and removes duplicates. */
 FALLIBLE config__split(struct arena *arena, struct slice text, bool sorted,
@@ -225,9 +228,9 @@ const char *config__duration(const struct config *config, int64_t ns);
 
 /* Returns the flag that the unknown `name` was probably meant to be, or NULL. */
 const char *config__nearest_flag(const char *name);
-/* Describes stray characters that an environment file or a word processor left in a value: surrounding quotes, a
+/* Describes unintended characters that an environment file or a word processor left in a value: surrounding quotes, a
  * carriage return, or typographic characters. Returns NULL if there are none. */
-const char *config__oddity(const char *value);
+const char *config__describe_odd_characters(const char *value);
 /* Warns about keys without effect, suggesting the nearest valid key, and about typographic characters in values.
  * Returns the number of unknown keys. */
 size_t config__warn_of_keys(const struct config *config, const struct yaml_node *root);
@@ -240,14 +243,14 @@ void config__advise(const struct config *config, const char *error, struct buf *
 /* ---- implausible values (config_slips.c) ----------------------------------------------------- */
 
 /* Warns about each implausible value, and disables a --dead-member-timeout that is too short. */
-void config__check_slips(struct config *config);
+void config__check_plausibility(struct config *config);
 /* Returns true if the row is a duration, and the node a number that is implausible as nanoseconds. */
 bool config__lacks_unit(const struct config_row *row, const struct yaml_node *node);
 
 /* ---- leftovers of templates (config_leftovers.c) --------------------------------------------- */
 
 /* Names what the row's value has that is probably not meant to be part of it, or returns NULL. */
-const char *config__leftover(const struct config *config, const struct config_row *row);
+const char *config__describe_leftover(const struct config *config, const struct config_row *row);
 
 /* ---- certificate authentication (cert_auth.c) ------------------------------------------------ */
 
@@ -258,7 +261,7 @@ void config__note_overridden_cert_auth(struct config *config, const struct confi
 void config__note_ignored_key(const struct config *config, const char *path,
                               const struct yaml_node *value);
 /* Discards the settings that auto-TLS overrides, and warns of each port that is open by mistake. */
-void config__settle_cert_auth(struct config *config);
+void config__resolve_cert_auth(struct config *config);
 /* Returns true if a listener of the port has TLS, or will have it when --join has chosen its URL. */
 bool config__has_tls_listener(struct config *config, enum config_port port);
 
@@ -304,7 +307,7 @@ const struct config_row *config__variable_row(struct slice name);
 /* Returns true for the variable of a row, ETCD_CONFIG_FILE and DAEMON_ARGS. */
 bool config__is_setting_variable(struct slice name);
 /* Replaces the environment with --env-file, and adds the flags in its DAEMON_ARGS. */
-FALLIBLE config__read_service(struct config *config, struct errbuf *why);
+FALLIBLE config__read_env_file(struct config *config, struct errbuf *why);
 /* ERR_CANCELED: a conflict, already logged as fatal. */
 FALLIBLE config__from_env(struct config *config, struct errbuf *why);
 /* ERR_CANCELED: the error has already been printed on standard error. */
@@ -335,6 +338,6 @@ void config__redact_args(struct config *config);
 const char *config__host_name(struct disk *disk, struct arena *arena);
 
 /* Makes config_check_first_start() fail with an error that names this flag, variable or key. */
-void config__note_lost_guard(const struct config *config, const char *name);
+void config__fail_first_start(const struct config *config, const char *name);
 
 #endif

@@ -1,4 +1,5 @@
-/* What a member needs inside the sandbox. A new flag that names a path belongs here. */
+/* Tells the sandbox (src/env/sandbox) which files, directories and ports the configuration needs, and enters it. A
+ * new flag that names a path must be added here. */
 #include "config/config_priv.h"
 
 static bool is_unix(const char *url)
@@ -37,6 +38,7 @@ static void allow_tls(struct sandbox *sandbox, const struct config_tls *tls)
     }
 }
 
+/* Allows the JWT key files that --auth-token names: "jwt,pub-key=FILE,priv-key=FILE". */
 static void allow_token_keys(struct sandbox *sandbox, struct arena *arena, const char *options)
 {
     for (struct slice rest = slice_str(options); rest.len > 0;) {
@@ -51,6 +53,7 @@ static void allow_token_keys(struct sandbox *sandbox, struct arena *arena, const
     }
 }
 
+/* Allows all certificate, key and password files. */
 static void allow_keys(struct sandbox *sandbox, struct arena *arena, const struct config *config)
 {
     const char *const files[] = {
@@ -65,6 +68,7 @@ static void allow_keys(struct sandbox *sandbox, struct arena *arena, const struc
     allow_token_keys(sandbox, arena, config->auth_token);
 }
 
+/* Allows the data and WAL directories, and the backup of --restore-from. */
 static void allow_data(struct sandbox *sandbox, struct arena *arena, const struct config *config)
 {
     static const char *const contents[] = {"member", "fixtures", "proxy"};
@@ -99,7 +103,7 @@ FALLIBLE config_enter_sandbox(const struct config *config, struct errbuf *why)
     allow_listeners(sandbox, arena, &config->listen_client_urls);
     allow_listeners(sandbox, arena, &config->listen_client_http_urls);
     allow_listeners(sandbox, arena, &config->listen_metrics_urls);
-    /* Without rotation, the log files are open already and stay so. */
+    /* Log files need access only for rotation. Otherwise they are already open, and stay open. */
     for (size_t i = 0; config->enable_log_rotation && i < config->log_outputs.count; i++) {
         allow_log(sandbox, config->log_outputs.items[i]);
     }

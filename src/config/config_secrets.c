@@ -1,5 +1,9 @@
-/* Secret settings, and the command line without them. Userinfo in a URL is secret in any setting
- * (base/text/redact.h). */
+/* Hides secrets in the command line and in the list of settings. There are two classes of flags:
+ *
+ *   secret    passwords and user names: hidden everywhere, also in the process's argv
+ *   private   the secret flags, and tokens: hidden in config->redacted_args and config_list_settings()
+ *
+ * Userinfo in a URL is secret in any setting (base/text/redact.h). */
 #include "config/config_priv.h"
 
 #include "base/text/log_recent.h"
@@ -19,8 +23,8 @@ bool config__is_secret(struct slice flag)
     return false;
 }
 
-/* The server log shows these tokens, but the command line and the list of settings leave the host. A discovery URL ends
- * with one. */
+/* Returns true for a flag to hide in output that may leave the host. --discovery counts, because its URL ends with
+ * a token. */
 static bool is_private(struct slice flag)
 {
     return config__is_secret(flag) || slice_eq_str(flag, "initial-cluster-token") ||
@@ -86,7 +90,7 @@ char **config_list_settings(const struct config *config, struct arena *arena, si
             row->kind == CONFIG_KIND_GATE) {
             continue;
         }
-        const char *value = config__show_in(config, row, arena);
+        const char *value = config__value_text_in(config, row, arena);
         char safe[1024];
         log_recent_sanitize(slice_str(value == NULL ? "" : value), safe, sizeof(safe));
         bool is_hidden = safe[0] != 0 && is_private(slice_str(row->name));

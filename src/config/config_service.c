@@ -1,4 +1,9 @@
-/* --check-config for a service: reads its environment file. */
+/* --check-config --env-file: loads the settings that a systemd service would start with.
+ *
+ *   1. Parse the environment file into priv->assignments.
+ *   2. Replace the process's environment with them, for the rest of the loading.
+ *   3. Report misleading lines (config_service_check.c).
+ *   4. Parse the variable DAEMON_ARGS (CONFIG_ARGUMENTS_VARIABLE) as further flags. */
 #include "config/config_priv.h"
 
 #include "base/text/utf8.h"
@@ -6,8 +11,9 @@
 
 #define ENV_FILE_MAX ((size_t)1 << 20)
 
-/* The last assignment of a name wins. `variables` has room for another one and the final NULL. */
-static void assign(const char **variables, const char *assignment)
+/* Adds "NAME=value" to the NULL-terminated `variables`, replacing an earlier value of NAME. The array is zeroed,
+ * and has room for it. */
+static void set_variable(const char **variables, const char *assignment)
 {
     size_t len = strcspn(assignment, "=") + 1;
     while (*variables != NULL && strncmp(*variables, assignment, len) != 0) {
@@ -25,7 +31,8 @@ static size_t count_newlines(const uint8_t *from, const uint8_t *to)
     return count;
 }
 
-/* Such a line also prevents --print-upstream-env, because the service's settings are unknown. */
+/* Reports the line and returns an error. Unlike a mere report, the error also prevents --print-upstream-env,
+ * because the service's settings are unknown. */
 static FALLIBLE reject_line(struct config *config, size_t line, const char *reason,
                             struct errbuf *why)
 {
@@ -34,77 +41,83 @@ static FALLIBLE reject_line(struct config *config, size_t line, const char *reas
 }
 
 static struct config_assignment *assignment_new(struct arena *arena, const char *text,
-                                                struct env_file_line line, size_t number)
+                                                struct env_file_line line, size_t line_number)
 {
     size_t name_len = strcspn(text, "=");
     struct config_assignment assignment = {
         .name = arena_strndup(arena, text, name_len),
         .value = arena_printf(arena, "%s", text + name_len + 1),
         .source = arena_strndup(arena, (const char *)line.source.data, line.source.len),
-        .line = number,
+        .line = line_number,
         .pitfalls = line.pitfalls,
     };
     return arena_dup(arena, &assignment, sizeof(assignment));
 }
 
+/* Step 1. Reports and skips a line that is no assignment. Fails if systemd may discard the file or an assignment. */
 static FALLIBLE read_assignments(struct config *config, struct slice file, struct buf *scratch,
                                  struct errbuf *why)
 {
     const struct config_assignment **tail = &config->priv->assignments;
-    const uint8_t *counted = file.data;
+    const uint8_t *counted_until = file.data; /* `line_number` is the line of this byte */
     const uint8_t *nul = file.len == 0 ? NULL : memchr(file.data, 0, file.len);
     struct env_file_line line;
-    size_t number = 1;
+    size_t line_number = 1;
     if (nul != NULL) {
         return reject_line(config, 1 + count_newlines(file.data, nul),
                            "systemd cannot read a file with a NUL byte", why);
     }
     for (enum err err = ERR_OK; (err = env_file_next(&file, &line, scratch)) != ERR_EOF;) {
-        number += count_newlines(counted, line.source.data);
-        counted = line.source.data;
+        line_number += count_newlines(counted_until, line.source.data);
+        counted_until = line.source.data;
         if (!utf8_valid(line.source)) {
-            return reject_line(config, number,
+            return reject_line(config, line_number,
                                "the line is not UTF-8, so systemd discards the whole file", why);
         }
         if (line.pitfalls & ENV_FILE_CONTINUED_COMMENT) {
-            return reject_line(config, number,
+            return reject_line(config, line_number,
                                "the comment above ends in a backslash, so systemd before version "
                                "254 ignores this line",
                                why);
         }
         if (err != ERR_OK) {
-            config__report_line(config, number, "",
+            config__report_line(config, line_number, "",
                                 "the line is not NAME=VALUE, so systemd ignores it");
             continue;
         }
         struct config_assignment *added =
-            assignment_new(&config->priv->arena, buf_cstr(scratch), line, number);
+            assignment_new(&config->priv->arena, buf_cstr(scratch), line, line_number);
         *tail = added;
         tail = &added->next;
     }
     return ERR_OK;
 }
 
+/* Step 2: returns the service's environment as a NULL-terminated array. */
 static const char **service_environment(struct config_priv *priv)
 {
-    size_t count = 3; /* the two variables of the unit, and the final NULL */
-    for (const struct config_assignment *at = priv->assignments; at != NULL; at = at->next) {
+    size_t count = 3; /* the two variables of the systemd unit, and the final NULL */
+    for (const struct config_assignment *assignment = priv->assignments; assignment != NULL;
+         assignment = assignment->next) {
         count++;
     }
     const char **variables = (const char **)arena_zalloc(&priv->arena, count * sizeof(char *));
-    /* The packaged unit sets these two, as Debian's does. */
+    /* The packaged systemd unit sets the name and the data directory, as Debian's does. The file may override them. */
     if (strcmp(priv->env_file, CONFIG_PACKAGED_ENV_FILE) == 0) {
         const char *host = config__host_name(priv->in->disk, &priv->arena);
-        assign(variables, arena_printf(&priv->arena, "ETCD_NAME=%s", host == NULL ? "" : host));
-        assign(variables, "ETCD_DATA_DIR=/var/lib/etcd/default");
+        set_variable(variables,
+                     arena_printf(&priv->arena, "ETCD_NAME=%s", host == NULL ? "" : host));
+        set_variable(variables, "ETCD_DATA_DIR=/var/lib/etcd/default");
     }
-    for (const struct config_assignment *at = priv->assignments; at != NULL; at = at->next) {
-        assign(variables, arena_printf(&priv->arena, "%s=%s", at->name, at->value));
+    for (const struct config_assignment *assignment = priv->assignments; assignment != NULL;
+         assignment = assignment->next) {
+        set_variable(variables,
+                     arena_printf(&priv->arena, "%s=%s", assignment->name, assignment->value));
     }
     return variables;
 }
 
-/* systemd splits the value at whitespace outside quotes, and removes the quotes. */
+/* Step 4. Splits the value as systemd does, at white space outside quotes, and removes quotes and backslashes. */
 static FALLIBLE parse_arguments(struct config *config, const struct config_assignment *arguments,
                                 struct errbuf *why)
 {
@@ -122,7 +135,7 @@ static FALLIBLE parse_arguments(struct config *config, const struct config_assig
             } else if (quote == 0 && (*text == '"' || *text == '\'')) {
                 quote = *text;
             } else {
-                text += *text == '\\' && text[1] != 0;
+                text += *text == '\\' && text[1] != 0; /* skip an escaping backslash */
                 *out++ = *text;
             }
         }
@@ -137,7 +150,7 @@ static FALLIBLE parse_arguments(struct config *config, const struct config_assig
                          : err_wrap(why, ERR_INVALID, "invalid " CONFIG_ARGUMENTS_VARIABLE);
 }
 
-FALLIBLE config__read_service(struct config *config, struct errbuf *why)
+FALLIBLE config__read_env_file(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
     struct buf file = {0};

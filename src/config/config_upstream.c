@@ -1,9 +1,16 @@
-/* --print-upstream-env: an environment file with which upstream etcd runs this member.
+/* --print-upstream-env: prints an environment file with which upstream etcd runs this member, for a rollback.
  *
- * The release of upstream is unknown, and releases differ in their names and defaults. So settings keep the form in
- * which they were given. That includes a configuration file, because variables are not equivalent to it: some keys have
- * no variable, 3.6 ignores keys whose variables it rejects, and 3.4 and 3.5 have other defaults for a file. Only a file
- * that depends on etcd.c is converted to variables. */
+ * The upstream release is unknown, and releases differ in their names and defaults, so only settings that were
+ * given are printed, under the names that were used, plus the member's name, data directory and URLs. Extensions
+ * (settings that upstream lacks) are left out.
+ *
+ *   source of the settings                       output
+ *   flags and variables                          one variable per setting
+ *   a configuration file that upstream can use   ETCD_CONFIG_FILE
+ *   any other file                               one variable per setting, or an error if a setting needs a file
+ *
+ * A file is kept where possible, because variables are not equivalent to it: some keys have no variable, 3.6
+ * ignores keys whose variables it rejects, and 3.4 and 3.5 have other defaults for a file. */
 #include "config/config_priv.h"
 
 #include "config/env_file.h"
@@ -19,14 +26,17 @@ static bool is_named(const struct config_row *row, const char *name)
     return strcmp(row->name, name) == 0;
 }
 
-/* Upstream etcd would derive other values for these. */
-static bool is_derived(const struct config_row *row)
+/* Returns true for the name, the data directory and the URLs. Their effective values are printed even if they were
+ * not given, because upstream would derive other values. */
+static bool is_member_identity(const struct config_row *row)
 {
     return is_named(row, "name") || is_named(row, "data-dir") ||
            is_named(row, "listen-peer-urls") || is_named(row, "listen-client-urls") ||
            is_named(row, "initial-advertise-peer-urls") || is_named(row, "advertise-client-urls");
 }
 
+/* Returns true if upstream lacks the setting. Only the first row of each section of the flag table names the
+ * section. */
 static bool is_extension(const struct config_row *row)
 {
     while (row->section == NULL) {
@@ -44,24 +54,26 @@ void config__record_given(struct config *config)
         const struct yaml_node *node = config__file_node(config, row);
         /* A key without a value stands for the default of upstream's release, which may not be ours. */
         bool is_null =
-            node != NULL && node->kind == YAML_KIND_NULL && !config__differs(config, row);
+            node != NULL && node->kind == YAML_KIND_NULL && !config__is_non_default(config, row);
         if (priv->origins[i] != CONFIG_ORIGIN_NONE && !is_null) {
-            priv->given_values[i] =
-                row->kind == CONFIG_KIND_GATES ? priv->gates_typed : config__show(config, row);
+            priv->given_values[i] = row->kind == CONFIG_KIND_GATES
+                                        ? priv->gates_typed
+                                        : config__value_text(config, row);
         }
     }
 }
 
-/* Returns true for a name or URL that comes from the host, as it does even after --join is removed. */
-static bool is_detected(const struct config *config, const struct config_row *row)
+/* Returns true for a name or URL that etcd.c has derived from the host's name or address, so that it differs from
+ * the given or default value. */
+static bool is_derived_from_host(const struct config *config, const struct config_row *row)
 {
     const char *given = config->priv->given_values[config__row_index(row)];
-    return is_derived(row) && !is_named(row, "data-dir") &&
-           strcmp(config__show(config, row), given != NULL ? given : row->initial) != 0;
+    return is_member_identity(row) && !is_named(row, "data-dir") &&
+           strcmp(config__value_text(config, row), given != NULL ? given : row->initial) != 0;
 }
 
 /* Returns the setting because of which upstream cannot use the configuration file, or NULL. */
-static const char *file_obstacle(const struct config *config)
+static const char *find_incompatible_setting(const struct config *config)
 {
     const char *retention = config->auto_compaction_retention;
     if (config->join.count > 0) {
@@ -70,7 +82,7 @@ static const char *file_obstacle(const struct config *config)
     if (config->force_new_cluster) {
         return "force-new-cluster";
     }
-    /* In a file, the mode has no default before 3.6, and a retention with a unit then stops the start. */
+    /* Before 3.6, a file has no default compaction mode, so upstream fails to start on a retention with a unit. */
     if (!config__given(config, "auto-compaction-mode") &&
         retention[strspn(retention, "0123456789")] != 0) {
         return "auto-compaction-retention";
@@ -78,7 +90,7 @@ static const char *file_obstacle(const struct config *config)
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
         const struct yaml_node *node = config__file_node(config, row);
-        if (is_detected(config, row) ||
+        if (is_derived_from_host(config, row) ||
             (node != NULL && !is_extension(row) && !config__is_upstream_syntax(row, node))) {
             return config__key(row);
         }
@@ -86,6 +98,7 @@ static const char *file_obstacle(const struct config *config)
     return NULL;
 }
 
+/* Returns true if no variable can express the value: a list item contains a comma, or the setting has no flag. */
 static bool needs_file(const struct config *config, const struct config_row *row)
 {
     const struct config_strings *list =
@@ -95,19 +108,19 @@ static bool needs_file(const struct config *config, const struct config_row *row
             return true;
         }
     }
-    return row->is_file_only && config__differs(config, row);
+    return row->is_file_only && config__is_non_default(config, row);
 }
 
-/* Returns NULL if the row needs no variable. */
+/* Returns the value to print for the row's variable, or NULL to print none. */
 static const char *variable_value(const struct config *config, const struct config_row *row)
 {
     const char *given = config->priv->given_values[config__row_index(row)];
     if (is_named(row, "initial-cluster-state") && config->join.count > 0) {
         return "existing"; /* Without --join, a lost disk would bootstrap a second cluster. */
     }
-    /* Upstream does not remove the spaces between the options of a token. */
-    if (is_derived(row) || (given != NULL && is_named(row, "auth-token"))) {
-        return config__show(config, row);
+    /* Print the effective value. For --auth-token that is the one without spaces, which upstream does not remove. */
+    if (is_member_identity(row) || (given != NULL && is_named(row, "auth-token"))) {
+        return config__value_text(config, row);
     }
     if (given == NULL || given[0] == 0 || row->is_file_only) {
         return NULL;
@@ -115,7 +128,7 @@ static const char *variable_value(const struct config *config, const struct conf
     if (row->kind == CONFIG_KIND_CORS) {
         return config__upstream_origins(config);
     }
-    /* These values are the defaults before 3.6, and errors since. */
+    /* Omit the values that are the defaults before 3.6, and errors since. */
     bool is_obsolete = (row->kind == CONFIG_KIND_FALLBACK && strcmp(given, "proxy") == 0) ||
                        (row->kind == CONFIG_KIND_V2 && strcmp(given, "not-yet") == 0);
     return is_obsolete ? NULL : given;
@@ -131,7 +144,8 @@ static void print_variable(const struct config *config, const char *flag, const 
     }
 }
 
-/* Variables that mean nothing to etcd.c may matter to upstream, as GOGC and ETCD_LOG_OUTPUT do. */
+/* Copies the variables that are not settings of etcd.c, because upstream may read them, like GOGC and
+ * ETCD_LOG_OUTPUT. Without --env-file, only ETCD_ variables are copied. */
 static void print_other_variables(const struct config *config, struct buf *out)
 {
     const struct config_priv *priv = config->priv;
@@ -148,11 +162,12 @@ static void print_other_variables(const struct config *config, struct buf *out)
 FALLIBLE config_print_upstream(const struct config *config, struct buf *out, struct errbuf *why)
 {
     struct log log = config_log(config);
-    const char *obstacle = config->priv->file != NULL ? file_obstacle(config) : NULL;
-    bool keeps_file = config->priv->file != NULL && obstacle == NULL;
-    if (obstacle != NULL) {
+    const char *incompatible =
+        config->priv->file != NULL ? find_incompatible_setting(config) : NULL;
+    bool keeps_file = config->priv->file != NULL && incompatible == NULL;
+    if (incompatible != NULL) {
         buf_printf(out, "# These variables replace the configuration file, because of: %s\n",
-                   obstacle);
+                   incompatible);
     }
     print_variable(config, "config-file", keeps_file ? config->config_file : NULL, out);
     for (size_t i = 0; i < config__row_count; i++) {
@@ -161,14 +176,14 @@ FALLIBLE config_print_upstream(const struct config *config, struct buf *out, str
             (is_extension(row) ||
              (is_named(row, "force-new-cluster") && config->force_new_cluster))) {
             LOG_WARN(&log, "leaving a setting out of those for upstream etcd",
-                     log_str("setting", config__typed(config, row)));
-            buf_printf(out, "# Left out: %s\n", config__typed(config, row));
-        } else if (obstacle != NULL && needs_file(config, row)) {
+                     log_str("setting", config__name_as_typed(config, row)));
+            buf_printf(out, "# Left out: %s\n", config__name_as_typed(config, row));
+        } else if (incompatible != NULL && needs_file(config, row)) {
             return errf(why, ERR_UNSUPPORTED,
                         "no environment variable can express %s, and upstream etcd cannot use %s "
                         "because of %s; "
                         "write that file in upstream's syntax, with this member's name and URLs",
-                        config__typed(config, row), config->config_file, obstacle);
+                        config__name_as_typed(config, row), config->config_file, incompatible);
         } else if (!keeps_file) {
             print_variable(config, row->name, variable_value(config, row), out);
         }

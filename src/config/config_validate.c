@@ -1,5 +1,7 @@
 /* Validates the configuration, in upstream's order and with its error messages. The log is opened after the first
- * check, so that the warnings of later checks go to the configured outputs. */
+ * check, so that the warnings of later checks go to the configured outputs.
+ *
+ * config__name_as_typed() names a setting as the user gave it: as a flag, a variable or a key of the file. */
 #include "config/config_priv.h"
 
 #include "base/text/redact.h"
@@ -32,14 +34,14 @@ static enum err check_bind(const struct url_list *list, struct errbuf *why)
     return ERR_OK;
 }
 
-/* An advertised URL must name a host. With `takes_unix` it may name a Unix socket instead, which etcd 3.7 allows for
+/* An advertised URL must name a host. With `allows_unix` it may name a Unix socket instead, which etcd 3.7 allows for
  * client URLs but not for peer URLs. */
-static enum err check_host(const struct url_list *list, bool takes_unix, struct errbuf *why)
+static enum err check_host(const struct url_list *list, bool allows_unix, struct errbuf *why)
 {
     for (size_t i = 0; i < list->count; i++) {
         struct slice host;
         struct slice port;
-        if (takes_unix && is_unix(&list->items[i])) {
+        if (allows_unix && is_unix(&list->items[i])) {
             continue;
         }
         TRY(host_port_split(slice_str(list->items[i].host), &host, &port, why));
@@ -51,10 +53,10 @@ static enum err check_host(const struct url_list *list, bool takes_unix, struct 
 }
 
 static enum err check_advertised(const struct config *config, const char *flag,
-                                 const struct url_list *list, bool takes_unix, struct errbuf *why)
+                                 const struct url_list *list, bool allows_unix, struct errbuf *why)
 {
     struct errbuf inner;
-    if (check_host(list, takes_unix, &inner) == ERR_OK) {
+    if (check_host(list, allows_unix, &inner) == ERR_OK) {
         return ERR_OK;
     }
     const char *text = url_list_text(&config->priv->arena, list);
@@ -112,14 +114,14 @@ static enum err check_join_password(const struct config *config, struct errbuf *
     if (config->join_password_file[0] == 0) {
         return ERR_OK;
     }
-    const char *file = config__typed(config, config__row("join-password-file"));
-    const char *user = config__typed(config, config__row("join-user"));
+    const char *file = config__name_as_typed(config, config__row("join-password-file"));
+    const char *user = config__name_as_typed(config, config__row("join-user"));
     if (config->join_user[0] == 0) {
         return errf(why, ERR_INVALID, "%s requires %s", file, user);
     }
     if (config->join_password[0] != 0) {
         return errf(why, ERR_INVALID, "%s and %s are mutually exclusive", file,
-                    config__typed(config, config__row("join-password")));
+                    config__name_as_typed(config, config__row("join-password")));
     }
     if (strchr(config->join_user, ':') != NULL) {
         return errf(why, ERR_INVALID,
@@ -131,22 +133,23 @@ static enum err check_join_password(const struct config *config, struct errbuf *
 
 static enum err check_join(const struct config *config, struct errbuf *why)
 {
-    static const char *const others[] = {"discovery", "discovery-srv", "discovery-endpoints"};
+    static const char *const discovery_flags[] = {"discovery", "discovery-srv",
+                                                  "discovery-endpoints"};
     for (size_t i = 0; i < config->join.count; i++) {
         if (redact_find_userinfo(slice_str(config->join.items[i])).len > 0) {
             return errf(why, ERR_INVALID,
                         "the URLs in %s must not contain a user name; use --join-user instead",
-                        config__typed(config, config__row("join")));
+                        config__name_as_typed(config, config__row("join")));
         }
     }
-    for (size_t i = 0; config->join.count > 0 && i < ARRAY_LEN(others); i++) {
-        if (config__given(config, others[i])) {
+    for (size_t i = 0; config->join.count > 0 && i < ARRAY_LEN(discovery_flags); i++) {
+        if (config__given(config, discovery_flags[i])) {
             return errf(
                 why, ERR_INVALID,
                 "%s and %s are mutually exclusive: a joining member gets the member list from "
                 "the cluster",
-                config__typed(config, config__row("join")),
-                config__typed(config, config__row(others[i])));
+                config__name_as_typed(config, config__row("join")),
+                config__name_as_typed(config, config__row(discovery_flags[i])));
         }
     }
     return check_join_password(config, why);
@@ -156,8 +159,8 @@ static enum err check_optional_certificate(const struct config *config, struct e
 {
     if (config->client_tls.client_cert_optional && !config->client_tls.client_cert_auth) {
         return errf(why, ERR_INVALID, "%s requires %s",
-                    config__typed(config, config__row("client-cert-optional")),
-                    config__typed(config, config__row("client-cert-auth")));
+                    config__name_as_typed(config, config__row("client-cert-optional")),
+                    config__name_as_typed(config, config__row("client-cert-auth")));
     }
     return ERR_OK;
 }
@@ -172,7 +175,7 @@ static enum err check_restore(const struct config *config, struct errbuf *why)
                                                               : NULL;
     if (config->restore_from[0] == 0 && selector != NULL) {
         return errf(why, ERR_INVALID, "%s requires --restore-from",
-                    config__typed(config, config__row(selector)));
+                    config__name_as_typed(config, config__row(selector)));
     }
     if (has_time && has_revision) {
         return errf(why, ERR_INVALID,
@@ -181,10 +184,11 @@ static enum err check_restore(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-static enum err check_placement(const struct config *config, struct errbuf *why)
+/* Checks the settings that decide which member may lead: leader priority, --move-leader-hold and --read-replica. */
+static enum err check_leadership(const struct config *config, struct errbuf *why)
 {
-    const char *priority = config__typed(config, config__row("leader-priority"));
-    const char *replica = config__typed(config, config__row("read-replica"));
+    const char *priority = config__name_as_typed(config, config__row("leader-priority"));
+    const char *replica = config__name_as_typed(config, config__row("read-replica"));
     if (config->leader_priority > CONFIG_LEADER_PRIORITY_MAX) {
         return errf(why, ERR_INVALID, "%s must be between 0 and %d", priority,
                     CONFIG_LEADER_PRIORITY_MAX);
@@ -192,7 +196,7 @@ static enum err check_placement(const struct config *config, struct errbuf *why)
     if (config->move_leader_hold_ns < 0 ||
         config->move_leader_hold_ns > CONFIG_MOVE_LEADER_HOLD_MAX_S * (int64_t)1000000000) {
         return errf(why, ERR_INVALID, "%s must be between 0s and %dh",
-                    config__typed(config, config__row("move-leader-hold")),
+                    config__name_as_typed(config, config__row("move-leader-hold")),
                     CONFIG_MOVE_LEADER_HOLD_MAX_S / 3600);
     }
     if (config->read_replica && config->join.count == 0) {
@@ -208,25 +212,28 @@ static enum err check_placement(const struct config *config, struct errbuf *why)
         return errf(why, ERR_INVALID,
                     "%s and %s are mutually exclusive: the only member of a new cluster must be a "
                     "voting member",
-                    replica, config__typed(config, config__row("force-new-cluster")));
+                    replica, config__name_as_typed(config, config__row("force-new-cluster")));
     }
     return ERR_OK;
 }
 
+/* Checks how the member finds or creates its cluster, and the options that upstream lacks for joining, optional
+ * client certificates, restoring and leadership. */
 static enum err check_bootstrap(const struct config *config, struct errbuf *why)
 {
     const char *state = config->initial_cluster_state;
     TRY(check_join(config, why));
     TRY(check_optional_certificate(config, why));
     TRY(check_restore(config, why));
-    TRY(check_placement(config, why));
-    int ways = (config->discovery[0] != 0) + (config->initial_cluster[0] != 0) +
-               (config->discovery_srv[0] != 0) + (config->discovery_endpoints.count > 0);
+    TRY(check_leadership(config, why));
+    int bootstrap_methods = (config->discovery[0] != 0) + (config->initial_cluster[0] != 0) +
+                            (config->discovery_srv[0] != 0) +
+                            (config->discovery_endpoints.count > 0);
     if (strcmp(state, "new") != 0 && strcmp(state, "existing") != 0) {
         return errf(why, ERR_INVALID, "unexpected clusterState %s (expected new or existing)",
                     config__quote(config, state));
     }
-    if (ways > 1) {
+    if (bootstrap_methods > 1) {
         return errf(why, ERR_INVALID,
                     "multiple discovery or bootstrap flags are set. Choose one of "
                     "\"initial-cluster\", \"discovery\", \"discovery-endpoints\" or "
@@ -237,7 +244,7 @@ static enum err check_bootstrap(const struct config *config, struct errbuf *why)
 
 /* ---- other settings -------------------------------------------------------------------------- */
 
-static enum err check_ticks(const struct config *config, struct errbuf *why)
+static enum err check_raft_timing(const struct config *config, struct errbuf *why)
 {
     unsigned long long heartbeat = config->heartbeat_ms;
     unsigned long long election = config->election_ms;
@@ -267,7 +274,7 @@ static enum err check_v2(const struct config *config, struct errbuf *why)
         return errf(why, ERR_INVALID,
                     "%s needs --enable-v2, because the discovery service stores its data through "
                     "the v2 API",
-                    config__typed(config, config__row("enable-discovery-service")));
+                    config__name_as_typed(config, config__row("enable-discovery-service")));
     }
     static const char *const modes[] = {"off", "readonly", "on"};
     for (size_t i = 0; i < ARRAY_LEN(modes); i++) {
@@ -276,7 +283,8 @@ static enum err check_v2(const struct config *config, struct errbuf *why)
         }
     }
     return errf(why, ERR_INVALID, "%s must be off, readonly or on (set to %s)",
-                config__typed(config, config__row("proxy")), config__quote(config, config->proxy));
+                config__name_as_typed(config, config__row("proxy")),
+                config__quote(config, config->proxy));
 }
 
 static enum err check_memory(const struct config *config, struct errbuf *why)
@@ -294,13 +302,13 @@ static enum err check_io_threads(const struct config *config, struct errbuf *why
 {
     if (config->io_threads < -1 || config->io_threads > OFFLOAD_THREADS_MAX) {
         return errf(why, ERR_INVALID, "%s must be -1 (automatic) or between 0 and %d (set to %lld)",
-                    config__typed(config, config__row("io-threads")), OFFLOAD_THREADS_MAX,
+                    config__name_as_typed(config, config__row("io-threads")), OFFLOAD_THREADS_MAX,
                     (long long)config->io_threads);
     }
     return ERR_OK;
 }
 
-static enum err check_disarm(const struct config *config, struct errbuf *why)
+static enum err check_nospace_threshold(const struct config *config, struct errbuf *why)
 {
     if (config->nospace_disarm_threshold_percent >= 100) {
         return errf(why, ERR_INVALID,
@@ -310,17 +318,18 @@ static enum err check_disarm(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-static enum err check_size(const struct config *config, struct errbuf *why)
+static enum err check_dead_member_timeout(const struct config *config, struct errbuf *why)
 {
     if (config->dead_member_timeout_ns > 0 && config->cluster_size == 0) {
         return errf(why, ERR_INVALID,
                     "%s needs --cluster-size, the minimum number of voters to keep",
-                    config__typed(config, config__row("dead-member-timeout")));
+                    config__name_as_typed(config, config__row("dead-member-timeout")));
     }
     return ERR_OK;
 }
 
-static enum err check_compaction(const struct config *config, struct errbuf *why)
+/* Checks that client URLs are advertised, and then the compaction mode. */
+static enum err check_advertise_and_compaction(const struct config *config, struct errbuf *why)
 {
     const char *mode = config->auto_compaction_mode;
     if (config->listen_client_urls.count > 0 && config->advertise_client_urls.count == 0) {
@@ -354,7 +363,7 @@ static enum err check_auth_token(const struct config *config, struct errbuf *why
     }
     if (!is_valid) {
         return errf(why, ERR_INVALID, "%s: auth: invalid auth options: \"%.*s\"",
-                    config__typed(config, config__row("auth-token")), (int)part.len,
+                    config__name_as_typed(config, config__row("auth-token")), (int)part.len,
                     (const char *)part.data);
     }
     return ERR_OK;
@@ -372,11 +381,12 @@ static enum err check_tracing(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
+/* Checks the lease checkpoint gates, and the compaction hash check interval under both of its names. */
 static enum err check_gates(const struct config *config, struct errbuf *why)
 {
     bool checkpoints = config->gates[CONFIG_GATE_LEASE_CHECKPOINT];
     bool persists = config->gates[CONFIG_GATE_LEASE_CHECKPOINT_PERSIST];
-    int64_t old_ns = config->priv->old.compact_hash_check_time_ns;
+    int64_t alias_ns = config->priv->old.compact_hash_check_time_ns;
     struct log log = config_log(config);
     if (checkpoints && !persists) {
         LOG_WARN(&log, "Detected that checkpointing is enabled without persistence. Consider "
@@ -387,10 +397,10 @@ static enum err check_gates(const struct config *config, struct errbuf *why)
                     "enabling feature gate LeaseCheckpointPersist requires "
                     "enabling feature gate LeaseCheckpoint");
     }
-    if (old_ns <= 0) {
+    if (alias_ns <= 0) {
         return errf(why, ERR_INVALID,
                     "--experimental-compact-hash-check-time must be >0 (set to %s)",
-                    config__duration(config, old_ns));
+                    config__duration(config, alias_ns));
     }
     if (config->compact_hash_check_time_ns <= 0) {
         return errf(why, ERR_INVALID, "--compact-hash-check-time must be >0 (set to %s)",
@@ -433,8 +443,10 @@ static enum err check_aliases(const struct config *config, struct errbuf *why)
 {
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
-        bool is_warning = strcmp(row->name, "experimental-warning-unary-request-duration") == 0;
-        if (row->successor == NULL || row->kind == CONFIG_KIND_GATE || is_warning) {
+        /* merge_warning_duration() in config.c checks this alias. */
+        bool is_checked_elsewhere =
+            strcmp(row->name, "experimental-warning-unary-request-duration") == 0;
+        if (row->successor == NULL || row->kind == CONFIG_KIND_GATE || is_checked_elsewhere) {
             continue;
         }
         if (config__given(config, row->name) && config__given(config, row->successor)) {
@@ -479,13 +491,13 @@ FALLIBLE config__validate(struct config *config, struct errbuf *why)
     TRY(open_log(config, why));
     TRY(check_urls(config, why));
     TRY(check_bootstrap(config, why));
-    TRY(check_ticks(config, why));
+    TRY(check_raft_timing(config, why));
     TRY(check_memory(config, why));
     TRY(check_io_threads(config, why));
-    TRY(check_disarm(config, why));
-    TRY(check_size(config, why));
+    TRY(check_nospace_threshold(config, why));
+    TRY(check_dead_member_timeout(config, why));
     TRY(check_v2(config, why));
-    TRY(check_compaction(config, why));
+    TRY(check_advertise_and_compaction(config, why));
     TRY(check_auth_token(config, why));
     TRY(check_tracing(config, why));
     TRY(check_gates(config, why));

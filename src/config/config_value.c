@@ -1,4 +1,9 @@
-/* Converts the value of each kind of setting: from a flag's text, from a node of the YAML file, and back to text. */
+/* Converts the value of each kind of setting: from a flag's text, from a node of the YAML file, and back to text.
+ *
+ * A row is one setting's entry in the flag table (struct config_row). It has the setting's kind and its offset in
+ * struct config; `field` below points to the value at that offset. The values of deprecated aliases are in a second
+ * struct, priv->old. Type errors in the file have the messages of Go's encoding/json, which upstream decodes it
+ * with. */
 #include "config/config_priv.h"
 
 #include "base/text/gotext.h"
@@ -55,16 +60,16 @@ static const struct config_row *typed_row(const struct config *config, const str
         return row;
     }
     for (size_t i = 0; i < config__row_count; i++) {
-        const struct config_row *older = &config__rows[i];
-        bool is_older = older->successor != NULL && strcmp(older->successor, row->name) == 0;
-        if (is_older && config->priv->origins[i] != CONFIG_ORIGIN_NONE) {
-            return older;
+        const struct config_row *alias = &config__rows[i];
+        bool is_alias = alias->successor != NULL && strcmp(alias->successor, row->name) == 0;
+        if (is_alias && config->priv->origins[i] != CONFIG_ORIGIN_NONE) {
+            return alias;
         }
     }
     return row;
 }
 
-const char *config__typed(const struct config *config, const struct config_row *row)
+const char *config__name_as_typed(const struct config *config, const struct config_row *row)
 {
     row = typed_row(config, row);
     switch (config->priv->origins[config__row_index(row)]) {
@@ -79,16 +84,16 @@ const char *config__typed(const struct config *config, const struct config_row *
     UNREACHABLE();
 }
 
-void *config__place(struct config *config, const struct config_row *row)
+void *config__mutable_value(struct config *config, const struct config_row *row)
 {
-    struct config *home = row->successor == NULL ? config : &config->priv->old;
-    return (char *)home + row->offset;
+    struct config *owner = row->successor == NULL ? config : &config->priv->old;
+    return (char *)owner + row->offset;
 }
 
 const void *config__value(const struct config *config, const struct config_row *row)
 {
-    const struct config *home = row->successor == NULL ? config : &config->priv->old;
-    return (const char *)home + row->offset;
+    const struct config *owner = row->successor == NULL ? config : &config->priv->old;
+    return (const char *)owner + row->offset;
 }
 
 const char *config__quote(const struct config *config, const char *text)
@@ -122,7 +127,7 @@ static int by_text(const void *a, const void *b)
 }
 
 /* Sorts the items and removes duplicates. Returns the new count. */
-static size_t unique(const char **items, size_t count)
+static size_t sort_unique(const char **items, size_t count)
 {
     size_t kept = 0;
     qsort(items, count, sizeof(*items), by_text);
@@ -157,7 +162,8 @@ FALLIBLE config__split(struct arena *arena, struct slice text, bool sorted,
         part = go_trim_space(part);
         items[i] = part.len == 0 ? "" : arena_strndup(arena, (const char *)part.data, part.len);
     }
-    *out = (struct config_strings){.items = items, .count = sorted ? unique(items, count) : count};
+    *out = (struct config_strings){.items = items,
+                                   .count = sorted ? sort_unique(items, count) : count};
     return ERR_OK;
 }
 
@@ -178,8 +184,8 @@ static bool is_http(const char *url)
     return strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0;
 }
 
-/* Accepts what a browser sends, scheme://host[:port], and what upstream accepts. The result has the default port,
- * because upstream needs one after a rollback. */
+/* Parses one CORS origin. Accepts what a browser sends, scheme://host[:port], and otherwise any URL that upstream
+ * accepts. Adds the default port, because upstream needs a port after a rollback. */
 static enum err parse_origin(struct arena *arena, const char *text, const char **out,
                              struct errbuf *why)
 {
@@ -196,7 +202,8 @@ static enum err parse_origin(struct arena *arena, const char *text, const char *
         for (char *at = origin; *at != 0; at++) {
             *at = (char)tolower((unsigned char)*at);
         }
-        /* Compatibility: upstream accepts a pattern that has a port, although it matches nothing. */
+        /* Reject a wildcard host, which would match nothing. Compatibility: with a port it is accepted, as by
+         * upstream. */
         if (url.port[0] == 0 && strchr(url.host, '*') != NULL) {
             return errf(why, ERR_INVALID, "an origin cannot be a pattern; list each one: %s", text);
         }
@@ -222,18 +229,18 @@ const char *config__upstream_origins(const struct config *config)
     return count == 0 ? NULL : join(arena, &(struct config_strings){items, count});
 }
 
-static enum err set_cors(struct config *config, struct config_strings *place, const char *value,
+static enum err set_cors(struct config *config, struct config_strings *field, const char *value,
                          struct errbuf *why)
 {
     struct arena *arena = &config->priv->arena;
     if (strcmp(value, "*") == 0) { /* "*" is added to the existing origins */
-        const char **items = arena_alloc(arena, (place->count + 1) * sizeof(*items));
-        for (size_t i = 0; i < place->count; i++) {
-            items[i] = place->items[i];
+        const char **items = arena_alloc(arena, (field->count + 1) * sizeof(*items));
+        for (size_t i = 0; i < field->count; i++) {
+            items[i] = field->items[i];
         }
-        items[place->count] = "*";
-        size_t count = unique(items, place->count + 1);
-        *place = (struct config_strings){.items = items, .count = count};
+        items[field->count] = "*";
+        size_t count = sort_unique(items, field->count + 1);
+        *field = (struct config_strings){.items = items, .count = count};
         return ERR_OK;
     }
     struct config_strings texts;
@@ -242,7 +249,7 @@ static enum err set_cors(struct config *config, struct config_strings *place, co
     for (size_t i = 0; i < texts.count; i++) {
         TRY(parse_origin(arena, texts.items[i], &items[i], why));
     }
-    *place = (struct config_strings){.items = items, .count = unique(items, texts.count)};
+    *field = (struct config_strings){.items = items, .count = sort_unique(items, texts.count)};
     return ERR_OK;
 }
 
@@ -259,18 +266,18 @@ static bool is_among(const char *value, const char *const *words)
 }
 
 /* Accepts one of `words`, which must have exactly two entries. */
-static enum err set_choice(const char **place, const char *const *words, const char *value,
+static enum err set_choice(const char **field, const char *const *words, const char *value,
                            struct errbuf *why)
 {
     if (!is_among(value, words)) {
         return errf(why, ERR_INVALID, "invalid value (expected %s or %s)", words[0], words[1]);
     }
-    *place = value;
+    *field = value;
     return ERR_OK;
 }
 
 /* --v2-deprecation: upstream accepts a list of phases. Only "write-only-skip-check" has an effect. */
-static enum err set_v2(struct config *config, const char **place, const char *value,
+static enum err set_v2(struct config *config, const char **field, const char *value,
                        struct errbuf *why)
 {
     static const char *const phases[] = {"write-only", "write-only-skip-check",
@@ -283,15 +290,15 @@ static enum err set_v2(struct config *config, const char **place, const char *va
                         config__quote(config, parts.items[i]));
         }
     }
-    *place = value;
+    *field = value;
     return ERR_OK;
 }
 
 /* ---- from text ------------------------------------------------------------------------------- */
 
 /* Sets a value of a kind that goflag parses. */
-static enum err set_plain(struct config *config, const struct config_row *row, const char *value,
-                          struct errbuf *why)
+static enum err set_with_goflag(struct config *config, const struct config_row *row,
+                                const char *value, struct errbuf *why)
 {
     return goflag_assign(&config->priv->flags[config__row_index(row)], value, why);
 }
@@ -302,7 +309,7 @@ FALLIBLE config__set_text(struct config *config, const struct config_row *row, c
     static const char *const states[] = {"new", "existing", NULL};
     static const char *const fallbacks[] = {"exit", "proxy", NULL};
     struct arena *arena = &config->priv->arena;
-    void *place = config__place(config, row);
+    void *field = config__mutable_value(config, row);
     switch (row->kind) {
     case CONFIG_KIND_BOOL:
     case CONFIG_KIND_GATE:
@@ -311,21 +318,21 @@ FALLIBLE config__set_text(struct config *config, const struct config_row *row, c
     case CONFIG_KIND_UINT32:
     case CONFIG_KIND_DURATION:
     case CONFIG_KIND_STRING:
-        return set_plain(config, row, value, why);
+        return set_with_goflag(config, row, value, why);
     case CONFIG_KIND_URLS:
-        return value[0] == 0 ? ERR_OK : url_list_parse_unique(arena, slice_str(value), place, why);
+        return value[0] == 0 ? ERR_OK : url_list_parse_unique(arena, slice_str(value), field, why);
     case CONFIG_KIND_CORS:
-        return set_cors(config, place, value, why);
+        return set_cors(config, field, value, why);
     case CONFIG_KIND_SET:
-        return config__split(arena, slice_str(value), true, place, why);
+        return config__split(arena, slice_str(value), true, field, why);
     case CONFIG_KIND_WORDS:
-        return config__split(arena, slice_str(value), false, place, why);
+        return config__split(arena, slice_str(value), false, field, why);
     case CONFIG_KIND_STATE:
-        return set_choice(place, states, value, why);
+        return set_choice(field, states, value, why);
     case CONFIG_KIND_FALLBACK:
-        return set_choice(place, fallbacks, value, why);
+        return set_choice(field, fallbacks, value, why);
     case CONFIG_KIND_V2:
-        return set_v2(config, place, value, why);
+        return set_v2(config, field, value, why);
     case CONFIG_KIND_GATES:
         return config__gates_set(config, slice_str(value), why);
     case CONFIG_KIND_IGNORED:
@@ -336,34 +343,34 @@ FALLIBLE config__set_text(struct config *config, const struct config_row *row, c
     UNREACHABLE();
 }
 
-static void set_zero(void *place, enum config_kind kind)
+static void set_zero(void *field, enum config_kind kind)
 {
     switch (kind) {
     case CONFIG_KIND_BOOL:
     case CONFIG_KIND_GATE:
-        *(bool *)place = false;
+        *(bool *)field = false;
         break;
     case CONFIG_KIND_INT:
     case CONFIG_KIND_DURATION:
-        *(int64_t *)place = 0;
+        *(int64_t *)field = 0;
         break;
     case CONFIG_KIND_UINT:
     case CONFIG_KIND_UINT32:
-        *(uint64_t *)place = 0;
+        *(uint64_t *)field = 0;
         break;
     case CONFIG_KIND_STRING:
     case CONFIG_KIND_STATE:
     case CONFIG_KIND_FALLBACK:
     case CONFIG_KIND_V2:
-        *(const char **)place = "";
+        *(const char **)field = "";
         break;
     case CONFIG_KIND_URLS:
-        *(struct url_list *)place = (struct url_list){0};
+        *(struct url_list *)field = (struct url_list){0};
         break;
     case CONFIG_KIND_CORS:
     case CONFIG_KIND_SET:
     case CONFIG_KIND_WORDS:
-        *(struct config_strings *)place = (struct config_strings){0};
+        *(struct config_strings *)field = (struct config_strings){0};
         break;
     case CONFIG_KIND_GATES:
     case CONFIG_KIND_IGNORED:
@@ -375,7 +382,7 @@ void config__set_defaults(struct config *config)
 {
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
-        set_zero(config__place(config, row), row->kind);
+        set_zero(config__mutable_value(config, row), row->kind);
         if (row->initial != NULL) {
             enum err err = config__set_text(config, row, row->initial, NULL);
             ASSERT(err == ERR_OK);
@@ -428,37 +435,37 @@ static void append_number(struct buf *out, const struct yaml_node *node)
 
 /* Returns the error of Go's encoding/json for a node of the wrong type, with the line number added. As in Go, the
  * message includes a number's value only if a numeric type is expected. */
-static enum err wrong_kind(const struct config_row *row, const struct yaml_node *node,
-                           const char *wanted, struct errbuf *why)
+static enum err type_error(const struct config_row *row, const struct yaml_node *node,
+                           const char *go_type, struct errbuf *why)
 {
     struct buf number = {0};
-    struct buf place = {0};
-    bool wants_number = strstr(wanted, "int") != NULL || strcmp(wanted, "time.Duration") == 0;
+    struct buf location = {0};
+    bool wants_number = strstr(go_type, "int") != NULL || strcmp(go_type, "time.Duration") == 0;
     if (wants_number) {
         append_number(&number, node);
     }
-    buf_printf(&place, "line %u", node->line);
+    buf_printf(&location, "line %u", node->line);
     if (node->kind == YAML_KIND_STRING) {
-        buf_append_str(&place, ": ");
-        go_quote(node->text, &place);
+        buf_append_str(&location, ": ");
+        go_quote(node->text, &location);
     }
     enum err err = errf(why, ERR_INVALID,
                         "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal %s%s "
                         "into Go struct field configYAML.%s of type %s (%s)",
                         config__kind_name(node), buf_cstr(&number),
-                        row->key == NULL ? row->name : row->key, wanted, buf_cstr(&place));
+                        row->key == NULL ? row->name : row->key, go_type, buf_cstr(&location));
     buf_fini(&number);
-    buf_fini(&place);
+    buf_fini(&location);
     return err;
 }
 
 /* Returns the Go type of the setting in upstream's struct, for error messages. */
 static const char *number_type(const struct config_row *row)
 {
-    static const char *const wide[] = {"quota-backend-bytes", "snapshot-count",
-                                       "snapshot-catchup-entries",
-                                       "experimental-snapshot-catchup-entries", NULL};
-    bool is_wide = is_among(row->name, wide);
+    static const char *const names_64_bit[] = {"quota-backend-bytes", "snapshot-count",
+                                               "snapshot-catchup-entries",
+                                               "experimental-snapshot-catchup-entries", NULL};
+    bool is_64_bit = is_among(row->name, names_64_bit);
     if (row->kind == CONFIG_KIND_DURATION) {
         return "time.Duration";
     }
@@ -466,19 +473,20 @@ static const char *number_type(const struct config_row *row)
         return "uint32";
     }
     if (row->kind == CONFIG_KIND_INT) {
-        return is_wide ? "int64" : "int";
+        return is_64_bit ? "int64" : "int";
     }
-    return is_wide ? "uint64" : "uint";
+    return is_64_bit ? "uint64" : "uint";
 }
 
 /* A float with an integer value counts too: YAML reads 1e3 as a float, which upstream converts to the JSON integer
  * 1000. */
-bool config__whole(const struct yaml_node *node, int64_t *out)
+bool config__node_integer(const struct yaml_node *node, int64_t *out)
 {
     if (node->kind == YAML_KIND_INT) {
         *out = node->i64;
         return true;
     }
+    /* A double represents every integer up to 2^53, about 9e15, exactly. */
     bool fits = node->kind == YAML_KIND_FLOAT && node->f64 >= -9.0e15 && node->f64 <= 9.0e15 &&
                 (double)(int64_t)node->f64 == node->f64;
     if (fits) {
@@ -487,28 +495,28 @@ bool config__whole(const struct yaml_node *node, int64_t *out)
     return fits;
 }
 
-static enum err set_int_node(int64_t *place, const struct config_row *row,
+static enum err set_int_node(int64_t *field, const struct config_row *row,
                              const struct yaml_node *node, struct errbuf *why)
 {
-    if (!config__whole(node, place)) {
-        return wrong_kind(row, node, number_type(row), why);
+    if (!config__node_integer(node, field)) {
+        return type_error(row, node, number_type(row), why);
     }
     return ERR_OK;
 }
 
-static enum err set_uint_node(uint64_t *place, const struct config_row *row,
+static enum err set_uint_node(uint64_t *field, const struct config_row *row,
                               const struct yaml_node *node, struct errbuf *why)
 {
     int64_t number;
-    bool is_small = row->kind == CONFIG_KIND_UINT32;
-    if (node->kind == YAML_KIND_UINT && !is_small) {
-        *place = node->u64;
+    bool is_32_bit = row->kind == CONFIG_KIND_UINT32;
+    if (node->kind == YAML_KIND_UINT && !is_32_bit) {
+        *field = node->u64;
         return ERR_OK;
     }
-    if (!config__whole(node, &number) || number < 0 || (is_small && number > UINT32_MAX)) {
-        return wrong_kind(row, node, number_type(row), why);
+    if (!config__node_integer(node, &number) || number < 0 || (is_32_bit && number > UINT32_MAX)) {
+        return type_error(row, node, number_type(row), why);
     }
-    *place = (uint64_t)number;
+    *field = (uint64_t)number;
     return ERR_OK;
 }
 
@@ -518,7 +526,7 @@ static enum err node_text(const struct config_row *row, const struct yaml_node *
                           const char **out, struct errbuf *why)
 {
     if (node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP) {
-        return wrong_kind(row, node, "string", why);
+        return type_error(row, node, "string", why);
     }
     if (memchr(node->text.data, 0, node->text.len) != NULL) {
         return errf(why, ERR_INVALID, "the value of %s contains a NUL byte", row->name);
@@ -528,17 +536,17 @@ static enum err node_text(const struct config_row *row, const struct yaml_node *
 }
 
 /* Sets a list of strings from a YAML list, in order, or from comma-separated text. */
-static enum err set_list_node(struct config *config, struct config_strings *place,
+static enum err set_list_node(struct config *config, struct config_strings *field,
                               const struct config_row *row, const struct yaml_node *node,
                               struct errbuf *why)
 {
     if (node->kind == YAML_KIND_MAP) {
-        return wrong_kind(row, node, "[]string", why);
+        return type_error(row, node, "[]string", why);
     }
     if (node->kind != YAML_KIND_LIST) { /* "a, b", as the flag takes it */
         const char *text = NULL;
         TRY(node_text(row, node, &text, why));
-        return config__split(&config->priv->arena, slice_str(text), false, place, why);
+        return config__split(&config->priv->arena, slice_str(text), false, field, why);
     }
     if (node->count > CONFIG_LIST_MAX) {
         return errf(why, ERR_INVALID, "the setting %s may have at most %d items, but has %zu",
@@ -552,12 +560,12 @@ static enum err set_list_node(struct config *config, struct config_strings *plac
         }
         TRY(node_text(row, node->items[i], &items[i], why));
     }
-    *place = (struct config_strings){.items = items, .count = node->count};
+    *field = (struct config_strings){.items = items, .count = node->count};
     return ERR_OK;
 }
 
 /* An invalid URL list returns ERR_CANCELED, because upstream prints this error directly and exits. */
-static enum err set_urls_node(struct config *config, struct url_list *place,
+static enum err set_urls_node(struct config *config, struct url_list *field,
                               const struct config_row *row, const char *text, struct errbuf *why)
 {
     struct url_list list;
@@ -565,26 +573,28 @@ static enum err set_urls_node(struct config *config, struct url_list *place,
         return ERR_OK;
     }
     if (url_list_parse(&config->priv->arena, slice_str(text), &list, why) != ERR_OK) {
+        /* Compatibility: upstream's message names the wrong flag for advertise-client-urls. */
         bool is_client = strcmp(row->name, "advertise-client-urls") == 0;
         return err_wrap(why, ERR_CANCELED, "unexpected error setting up %s",
                         is_client ? "advertise-peer-urls" : row->name);
     }
-    *place = list;
+    *field = list;
     return ERR_OK;
 }
 
-static enum err set_text_node(struct config *config, void *place, const struct config_row *row,
+/* Sets a setting of a textual kind from `text`, which comes from the file. */
+static enum err set_text_node(struct config *config, void *field, const struct config_row *row,
                               const char *text, struct errbuf *why)
 {
     switch (row->kind) {
     case CONFIG_KIND_URLS:
-        return set_urls_node(config, place, row, text, why);
+        return set_urls_node(config, field, row, text, why);
     case CONFIG_KIND_CORS:
-        return text[0] == 0 ? ERR_OK : set_cors(config, place, text, why);
+        return text[0] == 0 ? ERR_OK : set_cors(config, field, text, why);
     case CONFIG_KIND_SET: /* host-whitelist, the only one that is no list in the file */
         return text[0] == 0
                    ? ERR_OK
-                   : config__split(&config->priv->arena, slice_str(text), true, place, why);
+                   : config__split(&config->priv->arena, slice_str(text), true, field, why);
     case CONFIG_KIND_GATES:
         config->priv->gates_given = text;
         return config__gates_set(config, slice_str(text), why);
@@ -592,7 +602,7 @@ static enum err set_text_node(struct config *config, void *place, const struct c
     case CONFIG_KIND_STATE:
     case CONFIG_KIND_FALLBACK:
     case CONFIG_KIND_V2:
-        *(const char **)place = text;
+        *(const char **)field = text;
         return ERR_OK;
     case CONFIG_KIND_BOOL:
     case CONFIG_KIND_GATE:
@@ -647,7 +657,7 @@ static enum err join_node(struct config *config, const struct config_row *row,
     return err;
 }
 
-static bool is_word(const char *text, const char *const *words)
+static bool is_among_ignoring_case(const char *text, const char *const *words)
 {
     while (*words != NULL && strcasecmp(text, *words) != 0) {
         words++;
@@ -655,50 +665,56 @@ static bool is_word(const char *text, const char *const *words)
     return *words != NULL;
 }
 
-/* Parses a scalar as the flag would, which accepts a quoted number, duration or boolean, and 1 for true. */
+/* Parses a scalar as the flag would, which accepts a quoted number, duration or boolean, and 1 for true. `go_type`
+ * is the Go type, for the error message. */
 static enum err set_as_flag(struct config *config, const struct config_row *row,
-                            const struct yaml_node *node, const char *wanted, struct errbuf *why)
+                            const struct yaml_node *node, const char *go_type, struct errbuf *why)
 {
     static const char *const yes[] = {"yes", "on", "y", NULL};
     static const char *const no[] = {"no", "off", "n", NULL};
     const char *text = NULL;
     TRY(node_text(row, node, &text, why));
-    if (strcmp(wanted, "bool") == 0 && (is_word(text, yes) || is_word(text, no))) {
-        text = is_word(text, yes) ? "true" : "false"; /* quoted: YAML takes it for a string */
+    if (strcmp(go_type, "bool") == 0 &&
+        (is_among_ignoring_case(text, yes) || is_among_ignoring_case(text, no))) {
+        text = is_among_ignoring_case(text, yes)
+                   ? "true"
+                   : "false"; /* a quoted "yes" or "no" is a YAML string */
     }
-    return config__set_text(config, row, text, NULL) == ERR_OK ? ERR_OK
-                                                               : wrong_kind(row, node, wanted, why);
+    return config__set_text(config, row, text, NULL) == ERR_OK
+               ? ERR_OK
+               : type_error(row, node, go_type, why);
 }
 
 static enum err set_number_node(struct config *config, const struct config_row *row,
                                 const struct yaml_node *node, struct errbuf *why)
 {
-    void *place = config__place(config, row);
+    void *field = config__mutable_value(config, row);
     if (node->kind == YAML_KIND_STRING) {
         return set_as_flag(config, row, node, number_type(row), why);
     }
-    if (row->is_own && config__lacks_unit(row, node)) {
-        return ERR_OK; /* The default is safer. config__warn_of_keys() reports it. */
+    if (row->is_own_duration && config__lacks_unit(row, node)) {
+        return ERR_OK; /* Keep the default. config__warn_of_keys() reports the missing unit. */
     }
     return row->kind == CONFIG_KIND_INT || row->kind == CONFIG_KIND_DURATION
-               ? set_int_node(place, row, node, why)
-               : set_uint_node(place, row, node, why);
+               ? set_int_node(field, row, node, why)
+               : set_uint_node(field, row, node, why);
 }
 
+/* Converts the node to text, joining a list or map where the setting allows one, and sets the value from that text. */
 static enum err set_string_node(struct config *config, const struct config_row *row,
                                 const struct yaml_node *node, struct errbuf *why)
 {
     const char *text = NULL;
-    bool is_many = node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP;
-    if (is_many && is_comma_text(row)) {
+    bool is_collection = node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP;
+    if (is_collection && is_comma_text(row)) {
         TRY(join_node(config, row, node, &text, why));
     } else {
         TRY(node_text(row, node, &text, why));
     }
     if (node->kind == YAML_KIND_BOOL && strcmp(row->name, "proxy") == 0) {
-        text = node->boolean ? "on" : "off"; /* also `false` and `no` */
+        text = node->boolean ? "on" : "off"; /* YAML reads an unquoted on or off as a boolean */
     }
-    return set_text_node(config, config__place(config, row), row, text, why);
+    return set_text_node(config, config__mutable_value(config, row), row, text, why);
 }
 
 FALLIBLE config__set_node(struct config *config, const struct config_row *row,
@@ -708,7 +724,7 @@ FALLIBLE config__set_node(struct config *config, const struct config_row *row,
         return ERR_OK;
     }
     if (is_list_in_file(row)) {
-        return set_list_node(config, config__place(config, row), row, node, why);
+        return set_list_node(config, config__mutable_value(config, row), row, node, why);
     }
     switch (row->kind) {
     case CONFIG_KIND_BOOL:
@@ -716,7 +732,7 @@ FALLIBLE config__set_node(struct config *config, const struct config_row *row,
         if (node->kind != YAML_KIND_BOOL) {
             return set_as_flag(config, row, node, "bool", why);
         }
-        *(bool *)config__place(config, row) = node->boolean;
+        *(bool *)config__mutable_value(config, row) = node->boolean;
         return ERR_OK;
     case CONFIG_KIND_INT:
     case CONFIG_KIND_DURATION:
@@ -767,7 +783,8 @@ bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_
     if (row->kind == CONFIG_KIND_CORS && node->kind == YAML_KIND_STRING) {
         return node->text.len == 0 || slice_eq_str(node->text, "*") || is_url_list(node->text);
     }
-    /* Upstream keeps the spaces around the commas in a set and in auth-token. */
+    /* etcd.c trims spaces in a set and in auth-token, but upstream does not, so a value with spaces is
+     * incompatible. */
     bool is_trimmed = row->kind == CONFIG_KIND_SET || strcmp(row->name, "auth-token") == 0;
     return node->kind == YAML_KIND_STRING &&
            (!is_trimmed || strpbrk((const char *)node->text.data, " \t\n") == NULL);
@@ -775,37 +792,37 @@ bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_
 
 /* ---- to text --------------------------------------------------------------------------------- */
 
-const char *config__show(const struct config *config, const struct config_row *row)
+const char *config__value_text(const struct config *config, const struct config_row *row)
 {
-    return config__show_in(config, row, &config->priv->arena);
+    return config__value_text_in(config, row, &config->priv->arena);
 }
 
-const char *config__show_in(const struct config *config, const struct config_row *row,
-                            struct arena *arena)
+const char *config__value_text_in(const struct config *config, const struct config_row *row,
+                                  struct arena *arena)
 {
-    const void *place = config__value(config, row);
+    const void *field = config__value(config, row);
     switch (row->kind) {
     case CONFIG_KIND_BOOL:
     case CONFIG_KIND_GATE:
-        return *(const bool *)place ? "true" : "false";
+        return *(const bool *)field ? "true" : "false";
     case CONFIG_KIND_INT:
-        return arena_printf(arena, "%lld", (long long)*(const int64_t *)place);
+        return arena_printf(arena, "%lld", (long long)*(const int64_t *)field);
     case CONFIG_KIND_UINT:
     case CONFIG_KIND_UINT32:
-        return arena_printf(arena, "%llu", (unsigned long long)*(const uint64_t *)place);
+        return arena_printf(arena, "%llu", (unsigned long long)*(const uint64_t *)field);
     case CONFIG_KIND_DURATION:
-        return duration_text(arena, *(const int64_t *)place);
+        return duration_text(arena, *(const int64_t *)field);
     case CONFIG_KIND_STRING:
     case CONFIG_KIND_STATE:
     case CONFIG_KIND_FALLBACK:
     case CONFIG_KIND_V2:
-        return *(const char *const *)place;
+        return *(const char *const *)field;
     case CONFIG_KIND_URLS:
-        return url_list_text(arena, place);
+        return url_list_text(arena, field);
     case CONFIG_KIND_CORS:
     case CONFIG_KIND_SET:
     case CONFIG_KIND_WORDS:
-        return join(arena, place);
+        return join(arena, field);
     case CONFIG_KIND_GATES:
         return config->gates_text;
     case CONFIG_KIND_IGNORED:
@@ -814,7 +831,8 @@ const char *config__show_in(const struct config *config, const struct config_row
     UNREACHABLE();
 }
 
-bool config__differs(const struct config *config, const struct config_row *row)
+bool config__is_non_default(const struct config *config, const struct config_row *row)
 {
-    return strcmp(config__show(config, row), config__show(&config->priv->defaults, row)) != 0;
+    return strcmp(config__value_text(config, row),
+                  config__value_text(&config->priv->defaults, row)) != 0;
 }

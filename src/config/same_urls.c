@@ -1,3 +1,5 @@
+/* Compares two lists of URLs: first as text, and only if that differs, by the addresses that their hosts resolve
+ * to. */
 #include "config/same_urls.h"
 
 #include "env/resolver.h"
@@ -9,7 +11,7 @@ struct resolved_url {
     bool is_matched;           /* already matched with a URL of the other list */
 };
 
-bool same_urls_texts(const struct url_list *a, const struct url_list *b)
+bool same_urls_equal_as_text(const struct url_list *a, const struct url_list *b)
 {
     bool are_same = a->count == b->count;
     for (size_t i = 0; i < a->count && are_same; i++) {
@@ -32,22 +34,24 @@ static const char *quote_list(struct arena *arena, const struct url_list *list)
     return copy;
 }
 
+/* Resolves the URL's host. The first attempt has no retries. If it fails, logs a warning and retries for the time
+ * that remains. */
 static FALLIBLE find_addresses(struct same_urls *same, struct resolved_url *resolved_url,
                                struct errbuf *why)
 {
-    unsigned none = 0;
+    unsigned no_retry_s = 0;
     const char *host = resolved_url->url->hostname;
     if (strncmp(resolved_url->url->scheme, "unix", 4) == 0 ||
-        same->resolver->addresses(same->arena, host, &none, &resolved_url->addresses, why) ==
+        same->resolver->addresses(same->arena, host, &no_retry_s, &resolved_url->addresses, why) ==
             ERR_OK) {
         return ERR_OK;
     }
     if (same->log != NULL) {
         LOG_WARN(same->log, "failed to resolve URL Host", log_str("url", resolved_url->url->text),
-                 log_i64("seconds-to-try-again", same->patience_s), log_error(why->text));
+                 log_i64("seconds-to-try-again", same->retry_budget_s), log_error(why->text));
     }
-    return same->resolver->addresses(same->arena, host, &same->patience_s, &resolved_url->addresses,
-                                     why);
+    return same->resolver->addresses(same->arena, host, &same->retry_budget_s,
+                                     &resolved_url->addresses, why);
 }
 
 /* Resolves every URL of the list. Returns NULL and sets *reason if one cannot be resolved. */
@@ -95,7 +99,7 @@ const char *same_urls_differ(struct same_urls *same, const struct url_list *a,
         return arena_printf(same->arena, "len(%s) != len(%s)", quote_list(same->arena, a),
                             quote_list(same->arena, b));
     }
-    if (same_urls_texts(a, b)) {
+    if (same_urls_equal_as_text(a, b)) {
         return NULL;
     }
     if (same->resolver == NULL) {
@@ -108,6 +112,7 @@ const char *same_urls_differ(struct same_urls *same, const struct url_list *a,
     }
     struct resolved_url *ours = resolve(same, a, &reason);
     struct resolved_url *theirs = ours == NULL ? NULL : resolve(same, b, &reason);
+    /* Match each URL of `a` with a different URL of `b`, in any order. */
     for (size_t i = 0; i < a->count && reason == NULL; i++) {
         size_t k = 0;
         while (k < b->count && (theirs[k].is_matched || !is_same(&ours[i], &theirs[k]))) {

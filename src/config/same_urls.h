@@ -16,20 +16,20 @@
 
 struct resolver;
 
-#define SAME_URLS_PATIENCE_S 30
+#define SAME_URLS_RETRY_BUDGET_S 30
 
 /* The state that several comparisons share. */
 struct same_urls {
     struct arena *arena;             /* for addresses and reasons */
     const struct resolver *resolver; /* NULL: URLs are compared as texts */
     const struct log *log;           /* for warnings about unresolvable names; may be NULL */
-    unsigned patience_s;             /* seconds left for retries; starts at SAME_URLS_PATIENCE_S */
+    unsigned retry_budget_s; /* seconds left for retries; starts at SAME_URLS_RETRY_BUDGET_S */
 };
 
 /* Returns NULL if the lists are equivalent, or else the reason, worded as in upstream's netutil. */
 const char *same_urls_differ(struct same_urls *same, const struct url_list *a,
                              const struct url_list *b);
 /* Returns true if the lists are equal as text, without resolving names. */
-bool same_urls_texts(const struct url_list *a, const struct url_list *b);
+bool same_urls_equal_as_text(const struct url_list *a, const struct url_list *b);
 
 #endif

@@ -60,7 +60,7 @@ TEST(same_urls, a_place_has_several_spellings)
         struct url_list a;
         struct url_list b;
         arena_init(&arena);
-        struct same_urls same = {.arena = &arena, .resolver = &few_names, .patience_s = 3};
+        struct same_urls same = {.arena = &arena, .resolver = &few_names, .retry_budget_s = 3};
         assert_int_equal(url_list_parse(&arena, slice_str(cases[i].a), &a, NULL), ERR_OK);
         assert_int_equal(url_list_parse(&arena, slice_str(cases[i].b), &b, NULL), ERR_OK);
         const char *reason = same_urls_differ(&same, &a, &b);

@@ -74,7 +74,7 @@ static void write_stacks(struct pprof_run *run, struct profile_names *names)
         uint64_t locations[PROFILE_DEPTH_MAX];
         for (size_t i = 0; i < depth; i++) {
             uint64_t address = frame_address(frames, i);
-            locations[i] = pprof_place(pprof, address, profiler->function(names, address));
+            locations[i] = pprof_location(pprof, address, profiler->function(names, address));
         }
         pprof_sample(pprof, locations, depth, values, profiler->thread(names, thread));
     }
@@ -114,7 +114,7 @@ static void write_heap(struct pprof_run *run)
         if (run->is_text) {
             buf_printf(&run->out, "%12lld %s\n", (long long)values[i], names[i]);
         } else {
-            uint64_t location = pprof_place(pprof, 0, names[i]);
+            uint64_t location = pprof_location(pprof, 0, names[i]);
             pprof_sample(pprof, &location, 1, &values[i], NULL);
         }
     }

@@ -1,15 +1,21 @@
-/* The operations with which the owner of an HTTP/2 session sends frames. nghttp2 queues them until h2_send(). */
+/* The operations with which the owner of an HTTP/2 session sends frames; h2.h documents them. nghttp2 queues the
+ * frames until h2_send().
+ *
+ * The "usual" response is the fixed header block and trailers of a successful call. The owner has encoded them in
+ * advance (h2_options.usual), so that nghttp2 need not do so for each response. */
 #include "codec/http/h2_priv.h"
 
 #include "base/uninitialized.h"
 
 #define FIELDS_MAX 512
 
-static void name_values(const struct h2_field *fields, size_t count, nghttp2_nv *out)
+/* Converts the fields to nghttp2's type. Static fields are not copied, and those whose value changes with each
+ * request (is_passing) are kept out of the HPACK table. */
+static void to_nghttp2_fields(const struct h2_field *fields, size_t count, nghttp2_nv *out)
 {
     ASSERT(count <= FIELDS_MAX);
     for (size_t i = 0; i < count; i++) {
-        /* nghttp2 only reads, but its field type is shared with the receiving side. */
+        /* The union casts away const: nghttp2 only reads the bytes, but its type is also used for receiving. */
         union {
             const uint8_t *in;
             uint8_t *out;
@@ -31,7 +37,7 @@ void h2_respond(struct h2 *h2, int32_t id, const struct h2_field *fields, size_t
                 bool has_body)
 {
     UNINITIALIZED nghttp2_nv values[FIELDS_MAX];
-    name_values(fields, count, values);
+    to_nghttp2_fields(fields, count, values);
     int rv =
         nghttp2_submit_response(h2->session, id, values, count, has_body ? &h2__provider : NULL);
     ASSERT(rv == 0);
@@ -42,6 +48,7 @@ void h2_respond_usual(struct h2 *h2, int32_t id)
     struct h2_stream *stream = h2__stream_of(h2, id);
     ASSERT(stream != NULL && h2->options.usual.head.len > 0);
     stream->head_is_usual = true;
+    /* Submit an empty header block. h2.c substitutes the encoded one when it writes the frame. */
     int rv = nghttp2_submit_response(h2->session, id, NULL, 0, &h2__provider);
     ASSERT(rv == 0);
 }
@@ -50,13 +57,13 @@ int32_t h2_request(struct h2 *h2, const struct h2_field *fields, size_t count, b
                    void *stream)
 {
     UNINITIALIZED nghttp2_nv values[FIELDS_MAX];
-    name_values(fields, count, values);
-    struct h2_stream *own = h2__stream_new(h2, stream);
+    to_nghttp2_fields(fields, count, values);
+    struct h2_stream *h2_stream = h2__stream_new(h2, stream);
     int32_t id = nghttp2_submit_request(h2->session, NULL, values, count,
-                                        has_body ? &h2__provider : NULL, own);
+                                        has_body ? &h2__provider : NULL, h2_stream);
     ASSERT(id > 0 || id == NGHTTP2_ERR_STREAM_ID_NOT_AVAILABLE);
     if (id < 0) {
-        h2__stream_free(h2, own);
+        h2__stream_free(h2, h2_stream);
         return 0;
     }
     return id;
@@ -65,7 +72,7 @@ int32_t h2_request(struct h2 *h2, const struct h2_field *fields, size_t count, b
 void h2_trailers(struct h2 *h2, int32_t id, const struct h2_field *fields, size_t count)
 {
     UNINITIALIZED nghttp2_nv values[FIELDS_MAX];
-    name_values(fields, count, values);
+    to_nghttp2_fields(fields, count, values);
     int rv = nghttp2_submit_trailer(h2->session, id, values, count);
     ASSERT(rv == 0);
 }
@@ -152,6 +159,7 @@ void h2_pong(struct h2 *h2)
     }
 }
 
+/* Queues a GOAWAY. Its last stream ID never exceeds that of an earlier one (RFC 9113 section 6.8). */
 void h2__goaway(struct h2 *h2, enum h2_code code, struct slice debug)
 {
     int32_t last = nghttp2_session_get_last_proc_stream_id(h2->session);
@@ -163,12 +171,13 @@ void h2__goaway(struct h2 *h2, enum h2_code code, struct slice debug)
 
 void h2_shutdown(struct h2 *h2)
 {
-    /* A server can stop while the connection of a single probe or scrape already drains. */
+    /* A second call does nothing. It happens if the server stops while this connection is already draining. */
     if (h2_is_draining(h2)) {
         return;
     }
     h2->drain = H2_DRAIN_NOTICE;
-    /* After a GOAWAY of either side this sends nothing, and the session ends with its last stream. */
+    /* Queue the first GOAWAY; enum h2_drain lists the later steps. If either side has already sent a GOAWAY, this
+     * sends nothing, and the session ends with its last stream. */
     int rv = nghttp2_submit_shutdown_notice(h2->session);
     ASSERT(rv == 0);
 }

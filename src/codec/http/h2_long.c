@@ -1,5 +1,10 @@
-/* Reassembles a header block that spans several frames, replaces its oversized HPACK strings with shorter ones, and
- * splits it into frames again. h2_long.h gives the reason. */
+/* Shortens oversized HPACK strings in header blocks that span several frames. h2_long.h gives the reason.
+ *
+ *   1. passthrough_len() lets all input pass, up to a HEADERS frame without END_HEADERS.
+ *   2. buffer_frames() buffers that frame and its CONTINUATION frames.
+ *   3. shorten_block() joins their payloads, replaces the oversized strings, and splits the block into frames again.
+ *
+ * A frame header ("head") has 9 bytes: [0..2] payload length, [3] type, [4] flags, [5..8] stream ID. */
 #include "codec/http/h2_long.h"
 
 #include "base/mem.h"
@@ -22,7 +27,7 @@ static size_t payload_len(const uint8_t *head)
 
 /* Moves *in, which is not empty, past an integer (RFC 7541 section 5.1) whose prefix has the bits of
  * `mask`. Returns false if it is truncated, or has more than INT_BITS after the prefix. */
-static bool int_skip(struct slice *in, uint8_t mask, size_t *out)
+static bool read_int(struct slice *in, uint8_t mask, size_t *out)
 {
     size_t value = in->data[0] & mask;
     *in = slice_skip(*in, 1);
@@ -43,7 +48,7 @@ static bool int_skip(struct slice *in, uint8_t mask, size_t *out)
 }
 
 /* Appends a string literal of `len` filler bytes, without Huffman coding (RFC 7541 section 5.2). */
-static void put_string(struct buf *out, size_t len)
+static void put_filler_string(struct buf *out, size_t len)
 {
     size_t rest = len - 0x7f;
     if (len < 0x7f) {
@@ -61,16 +66,17 @@ static void put_string(struct buf *out, size_t len)
 /* Copies one string literal to `out`, replacing it if it is oversized. The first replacement is still long enough to
  * get the stream rejected; later ones only have to exceed the dynamic table. Returns false if the input is
  * malformed. */
-static bool pass_string(struct slice *in, size_t string_max, unsigned *cuts, struct buf *out)
+static bool copy_string(struct slice *in, size_t string_max, unsigned *shortened_count,
+                        struct buf *out)
 {
     struct slice string = *in;
     size_t len;
-    if (in->len == 0 || !int_skip(in, 0x7f, &len) || len > in->len) {
+    if (in->len == 0 || !read_int(in, 0x7f, &len) || len > in->len) {
         return false;
     }
     *in = slice_skip(*in, len);
     if (len > string_max) {
-        put_string(out, (*cuts)++ == 0 ? string_max : string_max / 8);
+        put_filler_string(out, (*shortened_count)++ == 0 ? string_max : string_max / 8);
     } else {
         buf_append(out, string.data, string.len - in->len);
     }
@@ -78,83 +84,88 @@ static bool pass_string(struct slice *in, size_t string_max, unsigned *cuts, str
 }
 
 /* Copies a header block (RFC 7541 section 6) to `out`. Returns true if it is well-formed and a string was shortened. */
-static bool cut_strings(struct slice block, size_t string_max, struct buf *out)
+static bool shorten_strings(struct slice block, size_t string_max, struct buf *out)
 {
-    unsigned cuts = 0;
+    unsigned shortened_count = 0;
     while (block.len > 0) {
         uint8_t first = block.data[0];
         struct slice field = block;
         size_t index;
+        /* The leading bits give the representation, and so the size of the integer prefix:
+         *   1 indexed field, 01 literal with indexing, 001 table size update, 000 literal without indexing */
         bool is_literal = (first & 0x80) == 0 && (first & 0xe0) != 0x20;
         uint8_t mask = (first & 0x80) != 0   ? 0x7f
                        : (first & 0x40) != 0 ? 0x3f
                        : (first & 0x20) != 0 ? 0x1f
                                              : 0x0f;
-        if (!int_skip(&block, mask, &index)) {
+        if (!read_int(&block, mask, &index)) {
             return false;
         }
         buf_append(out, field.data, field.len - block.len);
-        if (is_literal && ((index == 0 && !pass_string(&block, string_max, &cuts, out)) ||
-                           !pass_string(&block, string_max, &cuts, out))) {
+        /* A literal has a value string, preceded by a name string if its name index is 0. */
+        if (is_literal &&
+            ((index == 0 && !copy_string(&block, string_max, &shortened_count, out)) ||
+             !copy_string(&block, string_max, &shortened_count, out))) {
             return false;
         }
     }
-    return cuts > 0;
+    return shortened_count > 0;
 }
 
 /* ---- frames ----------------------------------------------------------------------------- */
 
 /* Concatenates the payloads of the frames, without padding and priority. Returns false if a frame is malformed. */
-static bool join(struct slice frames, struct buf *block)
+static bool join_frames(struct slice frames, struct buf *block)
 {
     while (frames.len > 0) {
         uint8_t flags = frames.data[3] == FRAME_HEADERS ? frames.data[4] : 0;
         struct slice payload = slice_of(frames.data + HEAD_LEN, payload_len(frames.data));
         frames = slice_skip(frames, HEAD_LEN + payload.len);
-        size_t before = (flags & FLAG_PRIORITY) != 0 ? PRIORITY_LEN : 0;
+        size_t prefix_len = (flags & FLAG_PRIORITY) != 0 ? PRIORITY_LEN : 0;
         size_t padding = 0;
         if ((flags & FLAG_PADDED) != 0) {
-            before++;
+            prefix_len++;
             padding = payload.len > 0 ? payload.data[0] : 0;
         }
-        if (before + padding > payload.len) {
+        if (prefix_len + padding > payload.len) {
             return false;
         }
-        buf_append(block, payload.data + before, payload.len - before - padding);
+        buf_append(block, payload.data + prefix_len, payload.len - prefix_len - padding);
     }
     return true;
 }
 
 /* Writes the block as HEADERS and CONTINUATION frames. `head` is the frame header of the original HEADERS frame. */
-static void split(const uint8_t *head, struct slice block, struct buf *frames)
+static void split_into_frames(const uint8_t *head, struct slice block, struct buf *frames)
 {
     uint8_t type = FRAME_HEADERS;
     while (block.len > 0) {
         size_t len = MIN(block.len, FRAME_LEN_MAX);
         uint8_t flags = type == FRAME_HEADERS ? head[4] & FLAG_END_STREAM : 0;
         flags |= len == block.len ? FLAG_END_HEADERS : 0;
-        uint8_t own[HEAD_LEN] = {0, (uint8_t)(len >> 8), (uint8_t)len, type, flags};
-        memcpy(own + 5, head + 5, 4);
-        buf_append(frames, own, sizeof(own));
+        uint8_t new_head[HEAD_LEN] = {0, (uint8_t)(len >> 8), (uint8_t)len, type, flags};
+        memcpy(new_head + 5, head + 5, 4);
+        buf_append(frames, new_head, sizeof(new_head));
         buf_append(frames, block.data, len);
         block = slice_skip(block, len);
         type = FRAME_CONTINUATION;
     }
 }
 
-static void shorten(struct h2_long *blocks)
+/* Rewrites the buffered frames if they contain an oversized string. Leaves malformed ones unchanged. */
+static void shorten_block(struct h2_long *blocks)
 {
     struct buf whole = {0};
-    struct buf cut = {0};
-    if (join(buf_slice(&blocks->frames), &whole) &&
-        cut_strings(buf_slice(&whole), blocks->string_max, &cut)) {
+    struct buf shortened = {0};
+    if (join_frames(buf_slice(&blocks->frames), &whole) &&
+        shorten_strings(buf_slice(&whole), blocks->string_max, &shortened)) {
         uint8_t head[HEAD_LEN];
         memcpy(head, blocks->frames.data, HEAD_LEN);
         buf_reset(&blocks->frames);
-        split(head, buf_slice(&cut), &blocks->frames);
+        split_into_frames(head, buf_slice(&shortened), &blocks->frames);
     }
     buf_fini(&whole);
-    buf_fini(&cut);
+    buf_fini(&shortened);
 }
 
 /* ---- gathering -------------------------------------------------------------------------- */
@@ -178,12 +189,13 @@ static bool begins_multi_frame_block(const uint8_t *head)
  * block, or is incomplete. */
 static size_t passthrough_len(struct h2_long *blocks, struct slice in)
 {
-    size_t at = blocks->skip;
-    while (at < in.len && in.len - at >= HEAD_LEN && !begins_multi_frame_block(in.data + at)) {
-        at += HEAD_LEN + payload_len(in.data + at);
+    size_t frame_offset = blocks->skip;
+    while (frame_offset < in.len && in.len - frame_offset >= HEAD_LEN &&
+           !begins_multi_frame_block(in.data + frame_offset)) {
+        frame_offset += HEAD_LEN + payload_len(in.data + frame_offset);
     }
-    blocks->skip = at > in.len ? at - in.len : 0;
-    return MIN(at, in.len);
+    blocks->skip = frame_offset > in.len ? frame_offset - in.len : 0;
+    return MIN(frame_offset, in.len);
 }
 
 /* Returns the buffered frames to the caller. The next `skip` bytes, the rest of the last frame, pass unchanged. */
@@ -194,6 +206,7 @@ static struct slice return_frames(struct h2_long *blocks, size_t skip)
     return buf_slice(&blocks->frames);
 }
 
+/* Moves bytes from *in to the buffer until that is `until` bytes long. Returns true if it is. */
 static bool fill_frames(struct h2_long *blocks, size_t until, struct slice *in)
 {
     size_t part = until - blocks->frames.len;
@@ -203,29 +216,31 @@ static bool fill_frames(struct h2_long *blocks, size_t until, struct slice *in)
     return blocks->frames.len == until;
 }
 
-static struct slice gather(struct h2_long *blocks, struct slice *in)
+/* Buffers the frames of one header block, and returns them once it is complete; until then returns an empty slice.
+ * On an unexpected frame, or too many frames, returns the buffer unchanged. */
+static struct slice buffer_frames(struct h2_long *blocks, struct slice *in)
 {
     while (in->len > 0) {
-        size_t body = blocks->at + HEAD_LEN;
-        if (blocks->frames.len < body) {
-            if (!fill_frames(blocks, body, in)) {
+        size_t payload_offset = blocks->frame_offset + HEAD_LEN;
+        if (blocks->frames.len < payload_offset) {
+            if (!fill_frames(blocks, payload_offset, in)) {
                 break;
             }
-            const uint8_t *head = blocks->frames.data + blocks->at;
-            bool is_ours =
-                blocks->at == 0 ? begins_multi_frame_block(head) : head[3] == FRAME_CONTINUATION;
-            if (!is_ours || ++blocks->frame_count > H2_LONG_FRAMES) {
+            const uint8_t *head = blocks->frames.data + blocks->frame_offset;
+            bool is_part_of_block = blocks->frame_offset == 0 ? begins_multi_frame_block(head)
+                                                              : head[3] == FRAME_CONTINUATION;
+            if (!is_part_of_block || ++blocks->frame_count > H2_LONG_FRAMES) {
                 return return_frames(blocks, payload_len(head));
             }
         }
-        size_t end = body + payload_len(blocks->frames.data + blocks->at);
+        size_t end = payload_offset + payload_len(blocks->frames.data + blocks->frame_offset);
         if (!fill_frames(blocks, end, in)) {
             break;
         }
-        bool is_last = (blocks->frames.data[blocks->at + 4] & FLAG_END_HEADERS) != 0;
-        blocks->at = end;
+        bool is_last = (blocks->frames.data[blocks->frame_offset + 4] & FLAG_END_HEADERS) != 0;
+        blocks->frame_offset = end;
         if (is_last) {
-            shorten(blocks);
+            shorten_block(blocks);
             return return_frames(blocks, 0);
         }
     }
@@ -236,7 +251,7 @@ struct slice h2_long_next(struct h2_long *blocks, struct slice *in)
 {
     if (blocks->is_returned) {
         buf_fini(&blocks->frames);
-        blocks->at = 0;
+        blocks->frame_offset = 0;
         blocks->frame_count = 0;
         blocks->is_returned = false;
     }
@@ -248,5 +263,5 @@ struct slice h2_long_next(struct h2_long *blocks, struct slice *in)
             return passed;
         }
     }
-    return gather(blocks, in);
+    return buffer_frames(blocks, in);
 }

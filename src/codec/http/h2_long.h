@@ -18,9 +18,9 @@
 
 struct h2_long {
     size_t string_max;
-    size_t skip;       /* bytes still to pass unchanged; initially the preface */
-    struct buf frames; /* an incomplete frame header, or the block being buffered */
-    size_t at;         /* offset in `frames` of the incomplete frame */
+    size_t skip;         /* bytes still to pass unchanged; initially the preface */
+    struct buf frames;   /* an incomplete frame header, or the block being buffered */
+    size_t frame_offset; /* offset in `frames` of the incomplete frame */
     unsigned frame_count;
     bool is_returned; /* `frames` was returned, and the next call frees it */
 };

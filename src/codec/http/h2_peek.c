@@ -1,3 +1,8 @@
+/* Classifies a new HTTP/2 connection by its first frames: an inspector, or an ordinary request with its path. An
+ * inspector is a client that examines this particular member, and wants a response even before the member has
+ * rejoined its cluster. It announces itself with the private setting H2_SETTING_INSPECTOR.
+ *
+ * A frame header has 9 bytes: [0..2] payload length, [3] type, [4] flags, [5..8] stream ID. */
 #include "codec/http/h2_peek.h"
 
 #include <nghttp2/nghttp2.h>
@@ -6,6 +11,7 @@
 #define SETTING_LEN 6
 #define PRIORITY_LEN 5
 
+/* Searches a SETTINGS payload, whose entries are a 16-bit ID and a 32-bit value. */
 static bool has_inspector_setting(struct slice settings)
 {
     for (; settings.len >= SETTING_LEN; settings = slice_skip(settings, SETTING_LEN)) {
@@ -16,6 +22,7 @@ static bool has_inspector_setting(struct slice settings)
     return false;
 }
 
+/* Decodes the HPACK block up to its :path field, and appends the value. Appends nothing if there is none. */
 static void append_path(struct slice block, struct buf *path)
 {
     nghttp2_hd_inflater *inflater = NULL;
@@ -50,6 +57,7 @@ enum h2_opening h2_peek(struct slice frames, struct buf *path)
             return H2_OPENING_INSPECTOR;
         }
         if (head[3] == NGHTTP2_HEADERS) {
+            /* The header block follows the optional pad length and priority. */
             size_t skipped = (head[4] & NGHTTP2_FLAG_PADDED) != 0 ? 1 : 0;
             skipped += (head[4] & NGHTTP2_FLAG_PRIORITY) != 0 ? PRIORITY_LEN : 0;
             if (skipped < len) {

@@ -329,18 +329,18 @@ static size_t body_take(struct http1 *parser, struct slice *in, uint64_t left)
 static void chunks_feed(struct http1 *parser, struct slice *in)
 {
     struct http1_chunks *chunks = &parser->chunks;
-    if (chunks->place == HTTP1_CHUNK_DATA) {
-        http1_chunks_data(chunks, body_take(parser, in, chunks->left));
+    if (chunks->state == HTTP1_CHUNK_DATA) {
+        http1_chunks_data(chunks, body_take(parser, in, chunks->data_remaining));
         return;
     }
     bool is_good = http1_chunks_byte(chunks, in->data[0]);
     *in = slice_skip(*in, 1);
     if (!is_good) {
         refuse(parser, 400, NULL);
-    } else if (chunks->place == HTTP1_CHUNK_DATA && is_too_long(parser, chunks->left)) {
+    } else if (chunks->state == HTTP1_CHUNK_DATA && is_too_long(parser, chunks->data_remaining)) {
         /* Refused before its bytes come. */
         refuse(parser, 413, NULL);
-    } else if (chunks->place == HTTP1_CHUNK_TRAILERS) {
+    } else if (chunks->state == HTTP1_CHUNK_TRAILERS) {
         parser->lines = (struct http1_lines){.place = HTTP1_NAME, .is_trailers = true};
     }
 }

@@ -7,17 +7,17 @@ static bool size_byte(struct http1_chunks *chunks, uint8_t c)
 {
     int value = hex_value(c);
     if (value >= 0) {
-        chunks->left = chunks->left << 4 | (uint64_t)value;
+        chunks->data_remaining = chunks->data_remaining << 4 | (uint64_t)value;
         return ++chunks->digits <= DIGITS_MAX;
     }
-    chunks->place = c == ';' ? HTTP1_CHUNK_EXTENSION : HTTP1_CHUNK_LINE_FEED;
+    chunks->state = c == ';' ? HTTP1_CHUNK_EXTENSION : HTTP1_CHUNK_LINE_FEED;
     return chunks->digits > 0 && (c == ';' || c == '\r');
 }
 
 static bool extension_byte(struct http1_chunks *chunks, uint8_t c)
 {
     if (c == '\r') {
-        chunks->place = HTTP1_CHUNK_LINE_FEED;
+        chunks->state = HTTP1_CHUNK_LINE_FEED;
         return true;
     }
     return c == '\t' || (c >= 0x20 && c != 0x7f);
@@ -25,16 +25,16 @@ static bool extension_byte(struct http1_chunks *chunks, uint8_t c)
 
 bool http1_chunks_byte(struct http1_chunks *chunks, uint8_t c)
 {
-    switch (chunks->place) {
+    switch (chunks->state) {
     case HTTP1_CHUNK_SIZE:
         return size_byte(chunks, c);
     case HTTP1_CHUNK_EXTENSION:
         return extension_byte(chunks, c);
     case HTTP1_CHUNK_LINE_FEED:
-        chunks->place = chunks->left > 0 ? HTTP1_CHUNK_DATA : HTTP1_CHUNK_TRAILERS;
+        chunks->state = chunks->data_remaining > 0 ? HTTP1_CHUNK_DATA : HTTP1_CHUNK_TRAILERS;
         return c == '\n';
     case HTTP1_CHUNK_END_RETURN:
-        chunks->place = HTTP1_CHUNK_END_FEED;
+        chunks->state = HTTP1_CHUNK_END_FEED;
         return c == '\r';
     case HTTP1_CHUNK_END_FEED:
         *chunks = (struct http1_chunks){0};
@@ -48,10 +48,10 @@ bool http1_chunks_byte(struct http1_chunks *chunks, uint8_t c)
 
 void http1_chunks_data(struct http1_chunks *chunks, size_t len)
 {
-    ASSERT(chunks->place == HTTP1_CHUNK_DATA);
-    ASSERT(len <= chunks->left);
-    chunks->left -= len;
-    if (chunks->left == 0) {
-        chunks->place = HTTP1_CHUNK_END_RETURN;
+    ASSERT(chunks->state == HTTP1_CHUNK_DATA);
+    ASSERT(len <= chunks->data_remaining);
+    chunks->data_remaining -= len;
+    if (chunks->data_remaining == 0) {
+        chunks->state = HTTP1_CHUNK_END_RETURN;
     }
 }

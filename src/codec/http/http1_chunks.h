@@ -24,14 +24,14 @@ enum http1_chunk {
 
 /* Zero-initialise. */
 struct http1_chunks {
-    enum http1_chunk place;
+    enum http1_chunk state;
     unsigned digits;
-    uint64_t left; /* data bytes left in this chunk */
+    uint64_t data_remaining; /* data bytes left in this chunk */
 };
 
 /* Consumes one framing byte. Returns false if it is invalid at this position. */
 bool http1_chunks_byte(struct http1_chunks *chunks, uint8_t c);
-/* Consumes `len` bytes of chunk data, at most `left`. */
+/* Consumes `len` bytes of chunk data, at most `data_remaining`. */
 void http1_chunks_data(struct http1_chunks *chunks, size_t len);
 
 #endif

@@ -7,6 +7,7 @@
 
 void http1_buf_recycle(struct buf *buf)
 {
+    /* Wipe the contents while a secret is in use (base/mem.h), because a header may contain it. */
     if (mem_has_secrets()) {
         mem_clear(buf->data, buf->len);
     }
@@ -103,6 +104,7 @@ const struct http1_field *http1_fields_build(struct http1_fields *fields)
     return fields->list;
 }
 
+/* Appends the text with CR, LF and NUL replaced by spaces, so that it cannot inject a header line. */
 static void append_clean(struct buf *out, struct slice value)
 {
     uint8_t *at = buf_extend(out, value.len);

@@ -1,4 +1,7 @@
-/* Validates and normalizes the lines of a request header, byte by byte. http1_lines.h lists the rules. */
+/* Validates and normalizes the lines of a request header, byte by byte. http1_lines.h lists the rules.
+ *
+ * Each static function handles one input byte: it writes 0 to 3 bytes to `out`, and returns their number. A CR is
+ * held back; the LF that must follow it writes both. */
 #include "codec/http/http1_lines.h"
 
 #include "codec/http/http1_fields.h"
@@ -13,13 +16,15 @@ static size_t refuse(struct http1_lines *lines, const char *detail)
     return 0;
 }
 
+/* Handles an LF. An empty line ends the header; any other line is followed by a field name. */
 static size_t line_end(struct http1_lines *lines, char *out)
 {
     if (lines->place == HTTP1_BEFORE) {
         return 0;
     }
-    bool is_bare = lines->is_trailers && lines->last != '\r';
-    if (is_bare || (lines->place == HTTP1_NAME && lines->name_len > 0)) {
+    /* Refuse an LF without a CR in trailers, and a field name without a colon. */
+    bool is_bare_lf = lines->is_trailers && lines->last != '\r';
+    if (is_bare_lf || (lines->place == HTTP1_NAME && lines->name_len > 0)) {
         return refuse(lines, NULL);
     }
     lines->place = lines->place == HTTP1_NAME ? HTTP1_AFTER : HTTP1_NAME;

@@ -10,11 +10,11 @@ struct http1_reader {
     llhttp_t llhttp;
     struct http1_reader_options options;
     struct http1_fields fields;
-    const struct http1_field *list;
+    const struct http1_field *list; /* the fields of the last complete header */
     size_t list_count;
     uint64_t head_len; /* bytes consumed while the header was incomplete */
     unsigned status;   /* 0: the final header is not complete yet */
-    enum err refusal;  /* the error with which parsing has stopped */
+    enum err error;    /* the error with which parsing has stopped; ERR_OK: none */
     bool is_interim;   /* the last complete header was that of a 1xx response */
     bool is_complete;
     bool keeps_alive;
@@ -26,9 +26,10 @@ static struct http1_reader *owner_of(llhttp_t *llhttp)
     return CONTAINER_OF(llhttp, struct http1_reader, llhttp);
 }
 
-static int stop(struct http1_reader *reader, enum err why)
+/* For llhttp callbacks: records the error, and returns the code that stops llhttp. */
+static int stop_parser(struct http1_reader *reader, enum err why)
 {
-    reader->refusal = why;
+    reader->error = why;
     return HPE_USER;
 }
 
@@ -55,7 +56,7 @@ static int on_field(llhttp_t *llhttp, const char *at, size_t len)
 static int on_field_complete(llhttp_t *llhttp)
 {
     struct http1_reader *reader = owner_of(llhttp);
-    return reader->has_too_many_fields ? stop(reader, ERR_TOO_LARGE) : 0;
+    return reader->has_too_many_fields ? stop_parser(reader, ERR_TOO_LARGE) : 0;
 }
 
 static int on_value(llhttp_t *llhttp, const char *at, size_t len)
@@ -78,13 +79,13 @@ static int on_headers_complete(llhttp_t *llhttp)
     struct http1_reader *reader = owner_of(llhttp);
     unsigned status = llhttp->status_code;
     if (llhttp->http_major != 1 || status < 100 || status == 101) {
-        return stop(reader, ERR_INVALID);
+        return stop_parser(reader, ERR_INVALID);
     }
     reader->list = http1_fields_build(&reader->fields);
     reader->list_count = reader->fields.count;
     for (size_t i = 0; i < reader->list_count; i++) {
         if (!http1_name_is_token(reader->list[i].name)) {
-            return stop(reader, ERR_INVALID);
+            return stop_parser(reader, ERR_INVALID);
         }
     }
     reader->is_interim = status < 200;
@@ -93,7 +94,7 @@ static int on_headers_complete(llhttp_t *llhttp)
     }
     reader->status = status;
     if (!reader->options.on_head(reader->options.ctx)) {
-        return stop(reader, ERR_CANCELED);
+        return stop_parser(reader, ERR_CANCELED);
     }
     return reader->options.is_head ? 1 : 0;
 }
@@ -102,7 +103,7 @@ static int on_body(llhttp_t *llhttp, const char *at, size_t len)
 {
     struct http1_reader *reader = owner_of(llhttp);
     if (len > 0 && !reader->options.on_body(reader->options.ctx, slice_of(at, len))) {
-        return stop(reader, ERR_CANCELED);
+        return stop_parser(reader, ERR_CANCELED);
     }
     return 0;
 }
@@ -115,6 +116,7 @@ static int on_message_complete(llhttp_t *llhttp)
     }
     reader->is_complete = true;
     reader->keeps_alive = llhttp_should_keep_alive(llhttp) != 0;
+    /* Pause llhttp, so that http1_reader_feed() can detect bytes after the response. */
     return HPE_PAUSED;
 }
 
@@ -146,9 +148,10 @@ void http1_reader_free(struct http1_reader **reader)
     }
 }
 
-static enum err refuse(struct http1_reader *reader, enum err err, struct errbuf *why)
+/* Records the error, so that later calls fail too, and returns it with its message. */
+static enum err fail(struct http1_reader *reader, enum err err, struct errbuf *why)
 {
-    reader->refusal = err;
+    reader->error = err;
     if (err == ERR_CANCELED) {
         return err;
     }
@@ -162,29 +165,29 @@ static enum err refuse(struct http1_reader *reader, enum err err, struct errbuf 
 FALLIBLE http1_reader_feed(struct http1_reader *reader, struct slice in, struct errbuf *why)
 {
     ASSERT(!reader->is_complete);
-    if (reader->refusal != ERR_OK) {
-        return refuse(reader, reader->refusal, why);
+    if (reader->error != ERR_OK) {
+        return fail(reader, reader->error, why);
     }
     if (in.len == 0) {
         return ERR_AGAIN;
     }
     bool had_head = reader->status != 0;
     llhttp_errno_t error = llhttp_execute(&reader->llhttp, (const char *)in.data, in.len);
-    if (reader->refusal != ERR_OK) {
-        return refuse(reader, reader->refusal, why);
+    if (reader->error != ERR_OK) {
+        return fail(reader, reader->error, why);
     }
     if (error != HPE_OK && error != HPE_PAUSED) {
-        return refuse(reader, ERR_INVALID, why);
+        return fail(reader, ERR_INVALID, why);
     }
     if (reader->is_complete) {
         const char *end = llhttp_get_error_pos(&reader->llhttp);
-        bool is_all = end == (const char *)in.data + in.len;
-        return is_all ? ERR_OK : refuse(reader, ERR_INVALID, why);
+        bool has_consumed_all = end == (const char *)in.data + in.len;
+        return has_consumed_all ? ERR_OK : fail(reader, ERR_INVALID, why);
     }
     if (!had_head && reader->status == 0) {
         reader->head_len += in.len;
         if (reader->head_len > reader->options.head_max) {
-            return refuse(reader, ERR_TOO_LARGE, why);
+            return fail(reader, ERR_TOO_LARGE, why);
         }
     }
     return ERR_AGAIN;
@@ -195,7 +198,7 @@ FALLIBLE http1_reader_end(struct http1_reader *reader, struct errbuf *why)
     if (reader->status == 0) {
         return errf(why, ERR_EOF, reader->head_len == 0 ? "EOF" : "unexpected EOF");
     }
-    if (reader->refusal != ERR_OK || llhttp_finish(&reader->llhttp) != HPE_OK) {
+    if (reader->error != ERR_OK || llhttp_finish(&reader->llhttp) != HPE_OK) {
         /* llhttp_finish() returns HPE_PAUSED if it has called on_message_complete(). */
         return reader->is_complete ? ERR_OK : errf(why, ERR_EOF, "unexpected EOF");
     }

@@ -50,6 +50,8 @@ size_t pb_text_put(struct slice text, uint8_t *out)
     return len;
 }
 
+/* Walks the message's string fields by their protobuf-c descriptors. A repeated field is a pointer to an array,
+ * with its count at quantifier_offset. */
 bool pb_text_is_utf8(const void *message, pb_text_excuse_fn *excuse, void *ctx)
 {
     pb_type *type = ((const ProtobufCMessage *)message)->descriptor;

@@ -1,5 +1,5 @@
 /* Encodes profile.proto directly, field by field. Strings are indexes into the profile's string table, whose first
- * entry is "". Each location ("place") gets its own Function message; pprof merges those with the same name. */
+ * entry is "". Each Location (a code address) gets its own Function message; pprof merges those with the same name. */
 #include "codec/proto/pprof.h"
 
 #include "base/coll.h"
@@ -43,12 +43,13 @@ enum {
     FUNCTION_SYSTEM_NAME = 3,
 };
 
-struct place {
+struct location {
     struct map_node node;
     uint64_t address;
     uint64_t id;
 };
 
+/* An entry of the string table. */
 struct text {
     struct map_node node;
     struct slice bytes;
@@ -62,12 +63,12 @@ struct range {
 
 struct pprof {
     struct arena arena;
-    struct map places;
+    struct map locations;
     struct map texts;
-    struct buf out;  /* the Profile message so far */
-    struct buf part; /* the sub-message being built */
+    struct buf out;        /* the Profile message so far */
+    struct buf submessage; /* the sub-message being built */
     size_t value_count;
-    uint64_t place_count;
+    uint64_t location_count;
     uint64_t text_count;
     struct buf ranges; /* struct range of every mapping */
 };
@@ -94,10 +95,10 @@ static void put_bytes(struct buf *out, uint32_t field, struct slice bytes)
 }
 
 /* Appends the sub-message in pprof->part as a field of the profile, and clears it. */
-static void put_part(struct pprof *pprof, uint32_t field)
+static void flush_submessage(struct pprof *pprof, uint32_t field)
 {
-    put_bytes(&pprof->out, field, buf_slice(&pprof->part));
-    buf_reset(&pprof->part);
+    put_bytes(&pprof->out, field, buf_slice(&pprof->submessage));
+    buf_reset(&pprof->submessage);
 }
 
 /* ---- string table ---------------------------------------------------------------------------- */
@@ -107,7 +108,8 @@ static bool text_eq(const struct map_node *node, const void *key)
     return slice_eq(CONTAINER_OF_CONST(node, struct text, node)->bytes, *(const struct slice *)key);
 }
 
-static uint64_t text_id(struct pprof *pprof, const char *text)
+/* Returns the index of `text` in the string table, and adds it if it is new. */
+static uint64_t intern_string(struct pprof *pprof, const char *text)
 {
     struct slice bytes = slice_str(text);
     uint64_t hash = hash64(0, bytes);
@@ -125,9 +127,9 @@ static uint64_t text_id(struct pprof *pprof, const char *text)
 
 static void put_type(struct pprof *pprof, uint32_t field, const struct pprof_type *type)
 {
-    put_number(&pprof->part, TYPE_NAME, text_id(pprof, type->name));
-    put_number(&pprof->part, TYPE_UNIT, text_id(pprof, type->unit));
-    put_part(pprof, field);
+    put_number(&pprof->submessage, TYPE_NAME, intern_string(pprof, type->name));
+    put_number(&pprof->submessage, TYPE_UNIT, intern_string(pprof, type->unit));
+    flush_submessage(pprof, field);
 }
 
 /* ---- the profile ----------------------------------------------------------------------------- */
@@ -138,10 +140,10 @@ struct pprof *pprof_new(const struct pprof_type *types, size_t count)
     ASSERT(count >= 1);
     ASSERT(count <= PPROF_VALUES_MAX);
     arena_init(&pprof->arena);
-    map_init(&pprof->places);
+    map_init(&pprof->locations);
     map_init(&pprof->texts);
     pprof->value_count = count;
-    text_id(pprof, "");
+    intern_string(pprof, "");
     for (size_t i = 0; i < count; i++) {
         put_type(pprof, PROFILE_SAMPLE_TYPE, &types[i]);
     }
@@ -160,16 +162,16 @@ void pprof_mapping(struct pprof *pprof, uint64_t start, uint64_t end, uint64_t o
                    const char *path)
 {
     const struct range range = {start, end};
-    struct buf *part = &pprof->part;
-    uint64_t file = text_id(pprof, path);
+    struct buf *submessage = &pprof->submessage;
+    uint64_t file = intern_string(pprof, path);
     buf_append(&pprof->ranges, &range, sizeof(range));
-    put_number(part, MAPPING_ID, pprof->ranges.len / sizeof(range));
-    put_number(part, MAPPING_START, start);
-    put_number(part, MAPPING_END, end);
-    put_number(part, MAPPING_OFFSET, offset);
-    put_number(part, MAPPING_FILE, file);
-    put_number(part, MAPPING_HAS_FUNCTIONS, 1);
-    put_part(pprof, PROFILE_MAPPING);
+    put_number(submessage, MAPPING_ID, pprof->ranges.len / sizeof(range));
+    put_number(submessage, MAPPING_START, start);
+    put_number(submessage, MAPPING_END, end);
+    put_number(submessage, MAPPING_OFFSET, offset);
+    put_number(submessage, MAPPING_FILE, file);
+    put_number(submessage, MAPPING_HAS_FUNCTIONS, 1);
+    flush_submessage(pprof, PROFILE_MAPPING);
 }
 
 /* Returns the ID of the mapping that contains the address, or 0. */
@@ -185,68 +187,68 @@ static uint64_t mapping_of(const struct pprof *pprof, uint64_t address)
     return 0;
 }
 
-static bool place_eq(const struct map_node *node, const void *key)
+static bool location_eq(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct place, node)->address == *(const uint64_t *)key;
+    return CONTAINER_OF_CONST(node, struct location, node)->address == *(const uint64_t *)key;
 }
 
-static void put_place(struct pprof *pprof, uint64_t id, uint64_t address, const char *function)
+static void put_location(struct pprof *pprof, uint64_t id, uint64_t address, const char *function)
 {
-    struct buf *part = &pprof->part;
+    struct buf *submessage = &pprof->submessage;
     if (function != NULL) {
-        uint64_t name = text_id(pprof, function);
-        put_number(part, FUNCTION_ID, id);
-        put_number(part, FUNCTION_NAME, name);
-        put_number(part, FUNCTION_SYSTEM_NAME, name);
-        put_part(pprof, PROFILE_FUNCTION);
+        uint64_t name = intern_string(pprof, function);
+        put_number(submessage, FUNCTION_ID, id);
+        put_number(submessage, FUNCTION_NAME, name);
+        put_number(submessage, FUNCTION_SYSTEM_NAME, name);
+        flush_submessage(pprof, PROFILE_FUNCTION);
     }
-    put_number(part, LOCATION_ID, id);
-    put_number(part, LOCATION_MAPPING, mapping_of(pprof, address));
-    put_number(part, LOCATION_ADDRESS, address);
+    put_number(submessage, LOCATION_ID, id);
+    put_number(submessage, LOCATION_MAPPING, mapping_of(pprof, address));
+    put_number(submessage, LOCATION_ADDRESS, address);
     if (function != NULL) {
         struct buf line = {0};
         put_number(&line, LINE_FUNCTION, id);
-        put_bytes(part, LOCATION_LINE, buf_slice(&line));
+        put_bytes(submessage, LOCATION_LINE, buf_slice(&line));
         buf_fini(&line);
     }
-    put_part(pprof, PROFILE_LOCATION);
+    flush_submessage(pprof, PROFILE_LOCATION);
 }
 
-uint64_t pprof_place(struct pprof *pprof, uint64_t address, const char *function)
+uint64_t pprof_location(struct pprof *pprof, uint64_t address, const char *function)
 {
     uint64_t hash = hash64(0, slice_of(&address, sizeof(address)));
     struct map_node *node =
-        address == 0 ? NULL : map_find(&pprof->places, hash, place_eq, &address);
+        address == 0 ? NULL : map_find(&pprof->locations, hash, location_eq, &address);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct place, node)->id;
+        return CONTAINER_OF(node, struct location, node)->id;
     }
-    struct place *added = ARENA_NEW(&pprof->arena, struct place);
+    struct location *added = ARENA_NEW(&pprof->arena, struct location);
     added->address = address;
-    added->id = ++pprof->place_count;
-    map_insert(&pprof->places, &added->node, hash);
-    put_place(pprof, added->id, address, function);
+    added->id = ++pprof->location_count;
+    map_insert(&pprof->locations, &added->node, hash);
+    put_location(pprof, added->id, address, function);
     return added->id;
 }
 
-void pprof_sample(struct pprof *pprof, const uint64_t *places, size_t depth, const int64_t *values,
-                  const char *thread)
+void pprof_sample(struct pprof *pprof, const uint64_t *locations, size_t depth,
+                  const int64_t *values, const char *thread)
 {
-    struct buf *part = &pprof->part;
+    struct buf *submessage = &pprof->submessage;
     struct buf label = {0};
     if (thread != NULL) {
-        put_number(&label, LABEL_KEY, text_id(pprof, "thread"));
-        put_number(&label, LABEL_TEXT, text_id(pprof, thread));
+        put_number(&label, LABEL_KEY, intern_string(pprof, "thread"));
+        put_number(&label, LABEL_TEXT, intern_string(pprof, thread));
     }
     for (size_t i = 0; i < depth; i++) {
-        put_number(part, SAMPLE_LOCATION, places[i]);
+        put_number(submessage, SAMPLE_LOCATION, locations[i]);
     }
     for (size_t i = 0; i < pprof->value_count; i++) {
-        put_number(part, SAMPLE_VALUE, (uint64_t)values[i]);
+        put_number(submessage, SAMPLE_VALUE, (uint64_t)values[i]);
     }
     if (thread != NULL) {
-        put_bytes(part, SAMPLE_LABEL, buf_slice(&label));
+        put_bytes(submessage, SAMPLE_LABEL, buf_slice(&label));
     }
-    put_part(pprof, PROFILE_SAMPLE);
+    flush_submessage(pprof, PROFILE_SAMPLE);
     buf_fini(&label);
 }
 
@@ -254,9 +256,9 @@ void pprof_finish(struct pprof **pprof, struct buf *out)
 {
     gzip_encode(buf_slice(&(*pprof)->out), out);
     buf_fini(&(*pprof)->out);
-    buf_fini(&(*pprof)->part);
+    buf_fini(&(*pprof)->submessage);
     buf_fini(&(*pprof)->ranges);
-    map_fini(&(*pprof)->places);
+    map_fini(&(*pprof)->locations);
     map_fini(&(*pprof)->texts);
     arena_fini(&(*pprof)->arena);
     mem_free(*pprof);

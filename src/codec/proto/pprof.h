@@ -1,8 +1,8 @@
 /* Writes profiles for `go tool pprof`: the message perftools.profiles.Profile, compressed with gzip.
  *
  *     struct pprof *pprof = pprof_new(types, 2);
- *     uint64_t place = pprof_place(pprof, address, "mvcc_put");
- *     pprof_sample(pprof, &place, 1, values, NULL);
+ *     uint64_t location = pprof_location(pprof, address, "mvcc_put");
+ *     pprof_sample(pprof, &location, 1, values, NULL);
  *     pprof_finish(&pprof, &out);
  *
  * Source:  profile.proto of github.com/google/pprof.
@@ -33,12 +33,12 @@ void pprof_mapping(struct pprof *pprof, uint64_t start, uint64_t end, uint64_t o
 
 /* Returns the location ID of an address, for pprof_sample(). Equal addresses get the same ID, except that 0 always
  * gets a new one. `function` is NULL if it is unknown. */
-uint64_t pprof_place(struct pprof *pprof, uint64_t address, const char *function);
+uint64_t pprof_location(struct pprof *pprof, uint64_t address, const char *function);
 
-/* Adds a sample. `places` is its stack, innermost first, and `values` has one value per type. `thread` is the
+/* Adds a sample. `locations` is its stack, innermost first, and `values` has one value per type. `thread` is the
  * thread's name, or NULL. */
-void pprof_sample(struct pprof *pprof, const uint64_t *places, size_t depth, const int64_t *values,
-                  const char *thread);
+void pprof_sample(struct pprof *pprof, const uint64_t *locations, size_t depth,
+                  const int64_t *values, const char *thread);
 
 /* Appends the compressed profile to `out`, and frees *pprof. */
 void pprof_finish(struct pprof **pprof, struct buf *out);

@@ -1,4 +1,6 @@
-/* The gRPC code and message of each status. A KNOWN message is one that clientv3 recognizes; an OTHER one is not. */
+/* The gRPC code and message of each status. A row is {code sent, message, code under which clientv3's rpctypes
+ * lists the message}. KNOWN is for a message that clientv3 recognizes. OTHER is for one that it does not; its last
+ * field is GRPC_OK. */
 #include "codec/proto/status.h"
 
 #include "codec/proto/methods.h"

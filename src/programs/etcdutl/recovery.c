@@ -20,7 +20,7 @@ int recovery_open(struct recovery *recovery, const struct command_call *call,
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
     /* Show the warnings about settings that have no effect or an implausible value. */
-    if (config_has_doubtful_settings(recovery->host.config)) {
+    if (config_has_suspect_settings(recovery->host.config)) {
         buf_append_slice(&ctl->err, buf_slice(&recovery->host.log));
     }
     return CTL_OK;
