@@ -165,9 +165,9 @@ static inline void put_be64(uint8_t *p, uint64_t v)
 
 /* Owned, growing bytes. Zero-initialise or buf_init(); buf_fini() frees and zeroes. */
 struct buf {
-    size_t cap;
-    uint8_t *data COUNTED_BY(cap);
+    uint8_t *data;
     size_t len;
+    size_t cap;
 };
 
 void buf_init(struct buf *buf);

@@ -103,8 +103,9 @@ void last_words_hook_set(fatal_fn *hook);
 
 #define UNREACHABLE() assert_failed(__FILE__, __LINE__, __func__, "unreachable")
 
-/* Marks a flexible array or a pointer, so that _FORTIFY_SOURCE and UBSan check its accesses. `capacity` is an earlier
- * field with the number of allocated elements, not of those in use. Set it before the first access. */
+/* Marks a flexible array, so that _FORTIFY_SOURCE and UBSan check its accesses. `capacity` is the field with the number
+ * of allocated elements, not of those in use. Set it before the first access. Do not mark a pointer: GCC 16.2 can crash
+ * on that with UBSan. */
 #define COUNTED_BY(capacity) __attribute__((counted_by(capacity)))
 
 #define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr) - offsetof(type, member)))
