@@ -111,7 +111,8 @@ const struct backup_file *retention_choose(const struct retention *retention,
             base_snapshot = &files[i];
         }
     }
-    /* Everything from `base_snapshot` on stays. Before it, only hourly and daily snapshots do. */
+    /* Everything from `base_snapshot` on stays. Before it, this loop keeps the hourly and daily snapshots, and the
+     * change files of its timeline that end after it. The two calls after the loop may keep more. */
     int64_t hour = -1; /* of the previous snapshot */
     int64_t day = -1;
     for (size_t i = 0; i < count; i++) {

@@ -64,7 +64,7 @@ static FALLIBLE missing_revision_error(const struct scan *scan)
                 scan->delivered.main + 1);
 }
 
-/* Delivers the changes after scan->done, up to scan->last, and frees the reader. */
+/* Delivers the changes after scan->delivered, up to scan->last, and frees the reader. */
 static FALLIBLE scan_changes(struct scan *scan, struct changefile_reader *reader)
 {
     struct changefile_record record;
@@ -271,7 +271,8 @@ static uint32_t add_row(uint32_t crc, const struct backup_row *row)
 }
 
 /* Adds a row to the three variants of the hash (struct backup_hash). A row counts if it is after the compact
- * revision, or is its key's newest put. `own` also counts the empty row of a revision bump. */
+ * revision, or is its key's newest put. `own` also counts the empty row of a revision bump. If no key is live,
+ * `of_compaction` counts only the rows after the compact revision. */
 static enum err hash_row(void *ctx, const struct backup_row *row)
 {
     struct hashing *hashing = ctx;

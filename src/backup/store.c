@@ -3,7 +3,7 @@
 #include "backup/status.h"
 
 /* Syncs the directory that contains `path`, and ignores a refusal: an SMB share cannot sync a directory, and a
- * write-only directory cannot be opened. */
+ * write-only directory cannot be opened. The file itself is synced, and nothing more can be done for its name. */
 static FALLIBLE sync_folder_of(struct disk *disk, const char *path, struct errbuf *why)
 {
     const char *slash = strrchr(path, '/');

@@ -21,7 +21,8 @@
  *   deadline             UINT64_MAX: none. 0: client_call_abort() was called, so the next event ends the call.
  *   at                   the endpoint of the last attempt
  *   has_stray_attempt    An attempt has failed with an unknown outcome, and may still be applied.
- *   recovery.failures    failed attempts, except those counted by the last three rows; limits and paces the retries
+ *   recovery.failures    failed attempts, except those that the server cannot have seen and those counted by the last
+ *                        three rows; limits and paces the retries
  *   recovery.rejections  those of them with a stale token, or, of a persistent call, CLIENT_FAILURE_REJECTION
  *   timeouts             attempts that have timed out; the time limit of a persistent call's attempts grows with it
  *   rotation.tries       consecutive attempts; after many, client__pick() also returns endpoints that seem stalled

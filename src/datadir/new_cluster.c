@@ -1,9 +1,9 @@
 /* Implements --force-new-cluster, which turns a member into a single-member cluster with its data. It is the recovery
  * from a permanent loss of quorum.
  *
- * Compatibility: as upstream, the Raft log gets one committed ConfChange entry that removes each other member. They are
- * applied like any other entry, so the log, the database and the membership agree afterwards, and a second start with
- * the flag changes nothing.
+ * Compatibility: as in upstream etcd, each other member is removed by a committed ConfChange entry of its own. These
+ * are applied like any other entry, so the log, the database and the membership agree afterwards, and a second start
+ * with the flag changes nothing.
  *
  * Unlike upstream, entries that are not known to be committed are kept. The commit index on disk lags, so acknowledged
  * writes may lie beyond it. */

@@ -21,7 +21,7 @@ void machine__set_applied_term(struct machine *machine, raft_term term);
 FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why);
 
 /* membership.c: applies a membership change. `is_new` is true if the database does not have the entry yet. An error
- * means that all members reject the change. */
+ * means that the change is rejected. All members decide alike, unless their learner limits differ (see that file). */
 enum status machine__apply_conf_change(struct machine *machine, const struct raft_entry *entry,
                                        bool is_new);
 /* Frees all but the newest `keep` items of machine.rejected. */

@@ -1,5 +1,5 @@
 /* Receives a peer's Raft messages from the endless response to GET /raft/stream/... (upstream's streamReader). A
- * stream that ends or fails to open is dialed again; after a failed dial, at the peer's next URL.
+ * stream that ends or fails to open is dialed again; after no response or an error status, at the peer's next URL.
  *
  * A dial can fail in three ways: no response arrives, the peer sends an error status, or this member refuses the
  * peer because it runs an unsupported release (PEER_REFUSED). in->status is 0 until the response's header arrives,

@@ -34,7 +34,7 @@ void peers__reply_error(const struct peers *peers, struct http_request *request,
         {SLICE("X-Server-Version"), slice_str(peers->options.version)},
     };
     const char *body = arena_printf(http_arena(request), "%s\n", text);
-    /* Only the response to a stream request has the last field, X-Server-Version. */
+    /* Only the response to a GET, such as a stream request, has the last field, X-Server-Version. */
     bool is_stream = slice_eq_str(http_method(request), "GET");
     http_reply(request, status, fields, is_stream ? 4 : 3, slice_str(body));
 }

@@ -92,7 +92,8 @@ void peers_free(struct peers **peers);
 /* Flushes the stream queues, closes all streams, and stops dialing. */
 void peers_stop(struct peers *peers);
 
-/* Adds a peer and starts to dial it; does nothing for an existing peer. The URLs, at least one, are copied. */
+/* Adds a peer, which may have been a remote, and starts to dial it. Does nothing if it was already added. The URLs, at
+ * least one, are copied. */
 void peers_add(struct peers *peers, raft_id id, const char *const *urls, size_t url_count);
 void peers_update(struct peers *peers, raft_id id, const char *const *urls, size_t url_count);
 void peers_remove(struct peers *peers, raft_id id);

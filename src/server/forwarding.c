@@ -1,7 +1,8 @@
 #include "server/forwarding.h"
 
 /* Returns the record of the last stamp admitted from `origin`, and creates it if necessary. The array is in
- * least-recently-used order, so the record moves to the end. When it is full, the first record is evicted. */
+ * least-recently-used order, so the record moves to the end. The first record is evicted only if more origins have come
+ * and gone in one term than a cluster can have members. */
 static struct forward_stamp *touch_origin(struct forward_order *order, raft_id origin)
 {
     size_t at = 0;

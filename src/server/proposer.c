@@ -1,9 +1,9 @@
 /* Decides when proposals are appended to the Raft log (on the leader) or forwarded (on a follower).
  *
  * Proposals wait in a queue (proposal_queue.h), and leave it in batches while the write window (write_window.h) has
- * room. A position is the total cost that has entered the window up to some proposal. A follower stamps the batches
- * that it forwards with its ID, the term and a sequence number. A receiver that cannot append them in that term and
- * order returns them to the follower, their origin, which proposes them again (forwarding.h).
+ * room. A position is the total cost that has entered the window up to some proposal. A follower stamps the forwarded
+ * batches of its own requests with its ID, the term and a sequence number. A receiver that cannot append them in that
+ * term and order returns them to the follower, their origin, which proposes them again (forwarding.h).
  *
  * Nothing leaves the queue (can_serve()):
  *

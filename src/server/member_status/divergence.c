@@ -1,9 +1,10 @@
 /* A "suspect" is a leader whose history may differ from this member's (divergence.h). It is tracked for a limited time,
  * in which this member keeps requesting a read index from it:
  *
- *   Suspect because          Its messages                    A read index proves divergence if
- *   it contradicts the log   dropped, except for responses   it is of the contradicted term, or below `commit`
- *   its log seems short      passed to Raft                  it is below `commit` */
+ *   Suspect because          Dropped messages                  A read index proves divergence if
+ *   it contradicts the log   its vote requests, and all that   it is of the contradicted term, or below `commit`
+ *                            it sends as that term's leader
+ *   its log seems short      none                              it is below `commit` */
 #include "server/member_status/divergence.h"
 
 #include "base/planted.h"

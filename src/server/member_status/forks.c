@@ -3,8 +3,9 @@
  *
  *   1. Each member extends its history from its own committed log: record_committed_terms().
  *   2. Leaders and candidates attach their history to their messages: forks_write().
- *   3. The receiver compares it with its own, and drops the message if they conflict: forks_reject().
- *   4. Otherwise a follower copies the leader's records: adopt_leader_history(). Its responses then confirm that.
+ *   3. The receiver compares it with its own: forks_reject(). If they conflict, it drops the message, except with
+ *      --on-inconsistency=report.
+ *   4. If they agree, a follower copies the leader's records: adopt_leader_history(). Its responses confirm that.
  *   5. The leader omits the history from heartbeats to a follower that keeps confirming it: is_confirmed(). */
 #include "server/member_status/forks.h"
 

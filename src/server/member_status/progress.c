@@ -8,8 +8,8 @@
  * the recent ones, so a member that is slow but steady keeps its clients, which may have no other endpoint.
  * Time is counted in ticks: a pause of this process says nothing about its links or its disk.
  *
- * A wait is "delayed" once it has lasted twice its usual length, and "overdue" half an election timeout later.
- * The result is evidence for transitions.h:
+ * A wait is "delayed" once it has lasted twice its usual length, but at least DELAY_TICKS and at most
+ * steady_ticks_max(). It is "overdue" half an election timeout later. The result is evidence for transitions.h:
  *
  *   contact    log and apply   evidence
  *   overdue    -               ELECTION if a quorum has no leader either, otherwise ISOLATION

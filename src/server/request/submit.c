@@ -1,4 +1,4 @@
-/* The entry point of requests: a write is proposed or refused immediately, and a read is queued (queue.c). */
+/* The entry point of requests: a write is proposed, held (held.c) or refused, and a read is queued (queue.c). */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"

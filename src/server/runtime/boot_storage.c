@@ -3,7 +3,8 @@
  *
  *   1. Check the marker files that forbid a start after data loss (datadir/rollback.h).
  *   2. Load the newest .snap file that the WAL records. Without a usable one, replay the WAL from its start if it
- *      is complete; otherwise set `lacks_snap_file`, and rebuild the snapshot from the database after step 3.
+ *      is complete; otherwise set `lacks_snap_file`, and rebuild the snapshot from the database after step 3. With
+ *      --enable-v2 the start fails instead of rebuilding, which would lose the keys of the v2 API.
  *   3. Open the database. If a crash has interrupted the installation of a snapshot, complete it first.
  *   4. Check that the WAL and the database belong together (datadir/pairing.h), or create a new member's WAL.
  *   5. Apply --force-new-cluster, and open the WAL.

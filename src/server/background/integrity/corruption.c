@@ -326,8 +326,8 @@ static bool differs_from_a_peer(const struct checker *checker)
 }
 
 /* Compares the newest hashes during an alarm; writes are refused then, so consistent members soon reach the same
- * revision. A repaired member that matches the majority disarms the alarm, and one that differs requests a state
- * check. */
+ * revision. A repaired member that matches the majority disarms the alarm. Any member that does not match it, and
+ * differs from a peer, requests a state check. */
 static void check_alarmed(struct checker *checker)
 {
     struct peer_hashes *peers = checker->peers;

@@ -30,7 +30,10 @@
  *   NOT_STARTED    before the first new entry  before a compaction         compactions
  *   RUNNING        before the first new entry  no                          none
  *   NO_MAJORITY    at once                     at once                     compactions
- *   DATA_DIFFERS   at once                     at once; see is_copy_due()  compactions; all if the action is fence */
+ *   DATA_DIFFERS   at once                     at once                     compactions; all if the action is fence
+ *
+ * With --on-inconsistency=resync, the last row applies only if a transaction is already pinned (is_copy_due()).
+ * Otherwise nothing is pinned or written until a compaction waits. */
 #include "server/background/tasks.h"
 
 #include "datadir/replaced_database.h"
