@@ -189,7 +189,10 @@ static uint64_t group_with(struct world *w, const struct node *node)
 
 static void settle(struct world *w, struct node *node)
 {
-    settle_group(w, group_with(w, node) | group_with(w, node), 1 + below(&w->rng, 6));
+    /* Compilers evaluate arguments in different orders, and a seed must not depend on that. */
+    uint64_t rounds = 1 + below(&w->rng, 6);
+    uint64_t group = group_with(w, node);
+    settle_group(w, group | group_with(w, node), rounds);
 }
 
 static void transfer(struct world *w, struct node *node)
@@ -292,8 +295,9 @@ static void links_part(struct world *w)
 
 static void link_change(struct world *w)
 {
-    w->links[below(&w->rng, w->node_count)][below(&w->rng, w->node_count)] =
-        (enum link)below(&w->rng, 3);
+    enum link link = (enum link)below(&w->rng, 3);
+    uint64_t from = below(&w->rng, w->node_count);
+    w->links[from][below(&w->rng, w->node_count)] = link;
 }
 
 static void speeds_draw(struct world *w)
