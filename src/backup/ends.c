@@ -65,8 +65,8 @@ void backup_ends_add(struct backup_ends *ends, struct backup_end end)
 static void add_ends_from_label(struct backup_ends *ends, struct backup_folder *folder,
                                 const struct backup_file *snapshot)
 {
-    const struct backup_notes notes =
-        backup_snapshot_read_notes(folder->disk, backup_folder_path(folder, snapshot));
+    const struct backup_label_notes notes =
+        backup_snapshot_read_label_notes(folder->disk, backup_folder_path(folder, snapshot));
     for (size_t i = 0; i < notes.ends.count; i++) {
         if (notes.ends.items[i].timeline < snapshot->timeline) {
             backup_ends_add(ends, notes.ends.items[i]);

@@ -5,9 +5,9 @@
  * a header that the service writes into the file (backup/snapshot.h). Labels also reach off-site copies and
  * concatenated input.
  *
- * The list has only the newest RETENTION_ENDED_TIMELINES timelines that had a snapshot. Retention and thinning keep
- * the newest snapshot of these, and the changes after it. So a listed file that is gone was lost, or was deleted
- * with its whole timeline.
+ * The list has only the newest RETENTION_ENDED_TIMELINES timelines that had a snapshot. Retention and thinning
+ * (backup/thinning.h) keep the newest snapshot of these, and the changes after it. So a listed file that is gone was
+ * lost, or was deleted with its whole timeline.
  *
  * Threads: one at a time; the functions that take a folder block. */
 #ifndef BACKUP_ENDS_H

@@ -74,7 +74,7 @@ static int compare_files(const void *left, const void *right)
     return strcmp(a->name, b->name);
 }
 
-/* Sets the size of each listed file, and drops the files that no longer exist. */
+/* Sets the size of each listed file, and forgets the files that no longer exist. */
 static FALLIBLE read_sizes(struct backup_folder *folder, struct errbuf *why)
 {
     size_t kept = 0;
@@ -202,11 +202,11 @@ bool backup_folder_select_next(struct backup_folder *folder)
     return false;
 }
 
-void backup_folder_forget(struct backup_folder *folder, const bool *drops)
+void backup_folder_forget(struct backup_folder *folder, const bool *to_delete)
 {
     size_t kept = 0;
     for (size_t i = 0; i < folder->all_count; i++) {
-        if (!drops[i]) {
+        if (!to_delete[i]) {
             folder->all[kept++] = folder->all[i];
         }
     }
@@ -357,8 +357,8 @@ FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct 
                 folder->path, out->last + 1, later->after);
 }
 
-void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, int64_t ms,
-                                struct backup_chain *chain)
+void backup_chain_avoid_later_snapshot(struct backup_folder *folder, int64_t revision, int64_t ms,
+                                       struct backup_chain *chain)
 {
     const struct backup_file *snapshot = NULL;
     struct backup_chain other;
@@ -376,17 +376,17 @@ void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, 
     }
 }
 
-/* is_newer: `snapshot` is newer than the chain's. is_due: it is not after the target. Times are compared in whole
- * seconds, as in file names. */
-bool backup_chain_skips(const struct backup_chain *chain, int64_t revision, int64_t ms,
-                        struct changefile_point snapshot)
+/* Times are compared in whole seconds, as in file names. */
+bool backup_chain_skips_snapshot(const struct backup_chain *chain, int64_t revision, int64_t ms,
+                                 struct changefile_point snapshot)
 {
     const struct backup_file *used = chain->snapshot;
     bool is_newer = snapshot.revision > used->last ||
                     (snapshot.revision == used->last && snapshot.ms / 1000 > used->ms / 1000);
-    bool is_due = snapshot.revision < revision ||
-                  (snapshot.revision == revision && (ms == 0 || snapshot.ms / 1000 <= ms / 1000));
-    return is_newer && is_due;
+    bool is_not_after_target =
+        snapshot.revision < revision ||
+        (snapshot.revision == revision && (ms == 0 || snapshot.ms / 1000 <= ms / 1000));
+    return is_newer && is_not_after_target;
 }
 
 bool backup_span_after(struct backup_folder *folder, int64_t revision, struct backup_span *out)
@@ -427,28 +427,32 @@ static bool is_before_all_changes(const struct backup_folder *folder,
 
 /* Returns true if a snapshot of the span `later` records in its label (backup/snapshot.h) that the changes after
  * `revision` were lost. */
-static bool is_labeled_gap(struct backup_folder *folder, int64_t revision,
-                           const struct backup_span *later)
+static bool has_gap_label(struct backup_folder *folder, int64_t revision,
+                          const struct backup_span *later)
 {
     const struct backup_file *end = folder->files + folder->count;
     for (const struct backup_file *file = later->first; file < end && file->last <= later->last;
          file++) {
         if (file->is_snapshot &&
-            backup_snapshot_read_notes(folder->disk, backup_folder_path(folder, file)).gap_after ==
-                revision) {
+            backup_snapshot_read_label_notes(folder->disk, backup_folder_path(folder, file))
+                    .gap_after == revision) {
             return true;
         }
     }
     return false;
 }
 
-/* Returns true if snapshot labels record a gap after `span`, which has no change files. Like any other gap, it is no
- * longer reported once the revisions after it expire. */
-static bool has_recorded_gap(struct backup_folder *folder, struct backup_span span)
+/* For a `span` without change files: returns true if labels record a gap after it, and after each further span up to
+ * the first with change files. Like any other gap, it is thus no longer reported once the revisions after it expire.
+ *
+ * Example: there are snapshots of revisions 100, 200 and 300, and change files only after 300. The result for 100 is
+ * true if the label of 200 has gap_after = 100, and that of 300 has gap_after = 200. Without the second label, the
+ * changes from 200 to 300 have simply expired, and the result is false. */
+static bool are_all_later_gaps_labeled(struct backup_folder *folder, struct backup_span span)
 {
     struct backup_span later;
     while (backup_span_after(folder, span.last, &later)) {
-        if (!is_labeled_gap(folder, span.last, &later)) {
+        if (!has_gap_label(folder, span.last, &later)) {
             return false;
         }
         if (!is_before_all_changes(folder, &later)) {
@@ -476,7 +480,7 @@ bool backup_gap_after(struct backup_folder *folder, const struct backup_span *sp
     const struct backup_file *next = snapshot_after(folder, span->last);
     /* An old snapshot whose change files have expired is not followed by a gap. */
     if (next != NULL && is_before_all_changes(folder, span) && may_have_expired(folder, span) &&
-        !has_recorded_gap(folder, *span)) {
+        !are_all_later_gaps_labeled(folder, *span)) {
         return false;
     }
     /* Releases without timelines continued in the same directory after a revision bump. */

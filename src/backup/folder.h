@@ -8,7 +8,7 @@
  *
  * A timeline is one history of the cluster. A restore or a rebuild gives old revision numbers a new meaning, so
  * the service then starts a new timeline with a snapshot of its own. Files of different timelines are never
- * combined: every function below works on the selected timeline only.
+ * combined: chains, spans, the newest snapshot and the last revision are those of the selected timeline.
  *
  * Threads: one at a time. */
 #ifndef BACKUP_FOLDER_H
@@ -39,7 +39,7 @@ struct backup_file {
     bool is_sent;       /* its name ends in BACKUP_SENT_END (backup/sent.h) */
     int64_t after; /* the file has the changes after this revision; equals `last` for a snapshot */
     int64_t last;
-    int64_t ms; /* the time of the last revision, in whole seconds */
+    int64_t ms; /* the time of the last revision, in ms since 1970; a name keeps only the seconds */
     uint64_t size;
     const char *name; /* without the directory */
 };
@@ -87,8 +87,8 @@ bool backup_folder_select(struct backup_folder *folder, uint64_t timeline);
 bool backup_folder_select_first(struct backup_folder *folder);
 /* Selects the timeline after the selected one. Returns false if there is none. */
 bool backup_folder_select_next(struct backup_folder *folder);
-/* Removes the files with drops[i] set from `all`, not from the disk. Pointers to files become invalid. */
-void backup_folder_forget(struct backup_folder *folder, const bool *drops);
+/* Removes the files with to_delete[i] set from `all`, not from the disk. Pointers to files become invalid. */
+void backup_folder_forget(struct backup_folder *folder, const bool *to_delete);
 /* Returns the snapshot with the highest revision, or NULL. */
 const struct backup_file *backup_folder_newest_snapshot(const struct backup_folder *folder);
 /* Returns the highest revision in any file of the selected timeline, or 0. */
@@ -117,14 +117,15 @@ struct backup_chain {
  * the available revisions */
 FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct backup_chain *out,
                          struct errbuf *why);
-/* Replaces the chain's snapshot, which must lead to `revision`, with the newest one taken by time `ms`, if that
- * leads there too. Snapshots of one revision can differ in users and roles. */
-void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, int64_t ms,
-                                struct backup_chain *chain);
-/* Returns true if a restore of `revision` at time `ms` (0: the last) should start from `snapshot`, but the chain starts
- * from an older one. */
-bool backup_chain_skips(const struct backup_chain *chain, int64_t revision, int64_t ms,
-                        struct changefile_point snapshot);
+/* For a restore to time `ms`: if the chain's snapshot is of exactly `revision` but was taken after `ms`, switches to
+ * the newest earlier snapshot that is of a lower revision or was taken by `ms`, provided that it leads to `revision`.
+ * Users and roles change without a new revision, so the later snapshot may have other ones. */
+void backup_chain_avoid_later_snapshot(struct backup_folder *folder, int64_t revision, int64_t ms,
+                                       struct backup_chain *chain);
+/* Returns true if `snapshot` is newer than the chain's snapshot, and not after the target, which is `revision` at time
+ * `ms` (0: any time). A restore with this chain then misses the users and roles of `snapshot`. */
+bool backup_chain_skips_snapshot(const struct backup_chain *chain, int64_t revision, int64_t ms,
+                                 struct changefile_point snapshot);
 /* Builds the chain of change files from revision `after` to `revision`, or to the first gap. */
 void backup_chain_from(struct backup_folder *folder, int64_t after, int64_t revision,
                        struct backup_chain *out);
@@ -142,8 +143,8 @@ struct backup_span {
 /* Finds the first span that begins after `revision`, or returns false. To iterate, pass -1, then each span's `last`. */
 bool backup_span_after(struct backup_folder *folder, int64_t revision, struct backup_span *out);
 /* Returns true if revisions are missing after a span: the cluster compacted them before they were recorded, or a
- * file was lost. Retention leaves old snapshots without any change files; that is a gap only if the ledger or the label of a later
- * snapshot says so. A revision bump is no gap. */
+ * file was lost. Retention leaves old snapshots without any change files; that is a gap only if the record of
+ * deletions (backup/ledger.h) or the label of a later snapshot says so. A revision bump is no gap. */
 bool backup_gap_after(struct backup_folder *folder, const struct backup_span *span,
                       int64_t *first_out, int64_t *last_out);
 

@@ -96,7 +96,7 @@ TEST(backup_folder, a_chain_leads_from_the_newest_snapshot_to_a_revision)
     put_snapshot(10);
     put_changes(11, 12);
     put_changes(13, 14);
-    put_changes(11, 14); /* the two joined */
+    put_changes(11, 14); /* the two merged */
     put_changes(15, 22); /* goes over the snapshot */
     put_snapshot(20);
     put_changes(23, 30);

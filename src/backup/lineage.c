@@ -193,19 +193,20 @@ static bool has_older_data(const struct backup_folder *folder, uint64_t timeline
 }
 
 /* Returns the descent and the origin from the first snapshot label of `timeline` that has them, or zeros. */
-static struct backup_notes read_decision(struct backup_folder *folder, uint64_t timeline)
+static struct backup_label_notes read_decision(struct backup_folder *folder, uint64_t timeline)
 {
     for (size_t i = 0; i < folder->all_count; i++) {
         const struct backup_file *file = &folder->all[i];
         if (file->is_snapshot && file->timeline == timeline) {
-            struct backup_notes notes =
-                backup_snapshot_read_notes(folder->disk, backup_folder_path(folder, file));
+            struct backup_label_notes notes =
+                backup_snapshot_read_label_notes(folder->disk, backup_folder_path(folder, file));
             if (notes.descent != DESCENT_UNKNOWN && notes.origin <= timeline) {
-                return (struct backup_notes){.descent = notes.descent, .origin = notes.origin};
+                return (struct backup_label_notes){.descent = notes.descent,
+                                                   .origin = notes.origin};
             }
         }
     }
-    return (struct backup_notes){0};
+    return (struct backup_label_notes){0};
 }
 
 /* Runs find_parent() on the first readable snapshot of a timeline. */
@@ -223,10 +224,10 @@ static enum evidence find_timeline_parent(struct backup_folder *folder, uint64_t
 }
 
 /* Follows a timeline back to its origin. Changes the selection. */
-static struct backup_notes trace_origin(struct backup_folder *folder, uint64_t timeline)
+static struct backup_label_notes trace_origin(struct backup_folder *folder, uint64_t timeline)
 {
     while (has_older_data(folder, timeline)) {
-        const struct backup_notes notes = read_decision(folder, timeline);
+        const struct backup_label_notes notes = read_decision(folder, timeline);
         uint64_t parent = notes.origin;
         if (notes.descent == DESCENT_UNRELATED && has_older_data(folder, notes.origin)) {
             return notes;
@@ -236,7 +237,8 @@ static struct backup_notes trace_origin(struct backup_folder *folder, uint64_t t
         if (notes.descent == DESCENT_UNKNOWN || notes.origin == timeline) {
             enum evidence evidence = find_timeline_parent(folder, timeline, &parent);
             if (evidence == EVIDENCE_UNRELATED) {
-                return (struct backup_notes){.descent = DESCENT_UNRELATED, .origin = timeline};
+                return (struct backup_label_notes){.descent = DESCENT_UNRELATED,
+                                                   .origin = timeline};
             }
             if (evidence != EVIDENCE_PARENT) {
                 break;
@@ -245,20 +247,20 @@ static struct backup_notes trace_origin(struct backup_folder *folder, uint64_t t
         ASSERT(parent < timeline);
         timeline = parent;
     }
-    return (struct backup_notes){.descent = DESCENT_CONTINUES, .origin = timeline};
+    return (struct backup_label_notes){.descent = DESCENT_CONTINUES, .origin = timeline};
 }
 
 bool backup_lineage_is_broken(struct backup_folder *folder, uint64_t *origin_out)
 {
     uint64_t selected = folder->timeline;
-    const struct backup_notes notes = trace_origin(folder, selected);
+    const struct backup_label_notes notes = trace_origin(folder, selected);
     backup_folder_select(folder, selected);
     *origin_out = notes.origin;
     return notes.descent == DESCENT_UNRELATED;
 }
 
-struct backup_notes backup_lineage_decide(struct backup_folder *folder, uint64_t timeline,
-                                          const char *path)
+struct backup_label_notes backup_lineage_decide(struct backup_folder *folder, uint64_t timeline,
+                                                const char *path)
 {
     uint64_t parent = 0;
     /* Later snapshots of a timeline repeat the decision of the first. */
@@ -266,9 +268,9 @@ struct backup_notes backup_lineage_decide(struct backup_folder *folder, uint64_t
         return read_decision(folder, timeline);
     }
     if (!has_older_data(folder, timeline)) {
-        return (struct backup_notes){0};
+        return (struct backup_label_notes){0};
     }
     return find_parent(folder, timeline, path, &parent) == EVIDENCE_PARENT
                ? trace_origin(folder, parent)
-               : (struct backup_notes){.descent = DESCENT_UNRELATED, .origin = timeline};
+               : (struct backup_label_notes){.descent = DESCENT_UNRELATED, .origin = timeline};
 }

@@ -24,7 +24,7 @@ bool backup_lineage_is_broken(struct backup_folder *folder, uint64_t *origin_out
 
 /* Returns the descent and the origin for the label of a new snapshot of `timeline`, which is at `path` and not yet among
  * the files. Unreadable files prove no descent. Changes the selection. */
-struct backup_notes backup_lineage_decide(struct backup_folder *folder, uint64_t timeline,
-                                          const char *path);
+struct backup_label_notes backup_lineage_decide(struct backup_folder *folder, uint64_t timeline,
+                                                const char *path);
 
 #endif

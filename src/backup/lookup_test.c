@@ -1,6 +1,6 @@
 #include "backup/lookup.h"
 
-#include "backup/joining.h"
+#include "backup/merge.h"
 #include "env/posix/posix.h"
 #include "unit.h"
 
@@ -81,13 +81,13 @@ static struct service start(const char *dir)
 static void merge_all(const struct service *s)
 {
     struct backup_folder folder;
-    struct joining joining;
+    struct merge merge;
     bool has_merged = true;
     take_snapshot(s);
     while (has_merged) {
         assert_int_equal(backup_folder_open(posix_disk(), s->dir, &folder, NULL), ERR_OK);
-        has_merged = joining_choose(&folder, 0, NULL, JOINING_BYTES_MAX, &joining);
-        assert_int_equal(has_merged ? joining_do(&folder, &joining, NULL) : ERR_OK, ERR_OK);
+        has_merged = merge_choose(&folder, 0, NULL, MERGE_BYTES_MAX, &merge);
+        assert_int_equal(has_merged ? merge_run(&folder, &merge, NULL) : ERR_OK, ERR_OK);
         backup_folder_fini(&folder);
     }
 }

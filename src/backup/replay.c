@@ -236,8 +236,8 @@ static void on_timestamp(struct replay *r, const struct changefile_point *point)
 static FALLIBLE check_auth_snapshot(struct replay *r, struct changefile_point snapshot)
 {
     const struct backup_replay *options = r->options;
-    if (!options->needs_users ||
-        !backup_chain_skips(options->chain, options->revision, options->users_ms, snapshot)) {
+    if (!options->needs_users || !backup_chain_skips_snapshot(options->chain, options->revision,
+                                                              options->users_ms, snapshot)) {
         return ERR_OK;
     }
     r->findings->lacks_users = true;

@@ -267,26 +267,26 @@ TEST(backup_replay, compaction_keeps_the_hash_and_drops_old_rows)
     end();
 }
 
-/* Joins the small files as soon as the first one has been read. */
-static void join_files(void *ctx, uint64_t, uint64_t)
+/* Merges the small files as soon as the first one has been read. */
+static void merge_files(void *ctx, uint64_t, uint64_t)
 {
-    bool *has_joined = ctx;
-    for (size_t i = 0; i < folder.count && !*has_joined; i++) {
+    bool *has_merged = ctx;
+    for (size_t i = 0; i < folder.count && !*has_merged; i++) {
         const char *path = backup_folder_path(&folder, &folder.files[i]);
         assert_int_equal(
             folder.files[i].is_snapshot ? ERR_OK : disk_unlink(posix_disk(), path, NULL), ERR_OK);
     }
-    if (!*has_joined) {
+    if (!*has_merged) {
         put_changes(11, 100);
     }
-    *has_joined = true;
+    *has_merged = true;
 }
 
 TEST(backup_replay, files_may_be_joined_meanwhile)
 {
     struct backup_chain chain;
     struct errbuf why = {{0}};
-    bool has_joined = false;
+    bool has_merged = false;
     struct backup_findings findings = {0};
     int64_t first = 0;
     int64_t last = 0;
@@ -301,8 +301,8 @@ TEST(backup_replay, files_may_be_joined_meanwhile)
                                    .chain = &chain,
                                    .revision = 95,
                                    .database = path_of("db"),
-                                   .progress = join_files,
-                                   .ctx = &has_joined};
+                                   .progress = merge_files,
+                                   .ctx = &has_merged};
     const char *snapshot = backup_folder_path(&folder, chain.snapshot);
     assert_int_equal(copy_snapshot(snapshot, replay.database, &why), ERR_OK);
     assert_int_equal(backup_replay_run(&replay, &findings, &why), ERR_OK);
@@ -367,9 +367,9 @@ TEST(backup_split, gives_back_the_files_of_a_folder)
     const char *unlabeled = path_of(buf_cstr(&name));
     put_snapshot(7);
     labeled.timeline = backup_timeline_new(DAY, 5, 0);
-    assert_int_equal(
-        backup_snapshot_label(posix_disk(), unlabeled, &labeled, (struct backup_notes){0}, NULL),
-        ERR_OK);
+    assert_int_equal(backup_snapshot_label(posix_disk(), unlabeled, &labeled,
+                                           (struct backup_label_notes){0}, NULL),
+                     ERR_OK);
     assert_int_equal(backup_snapshot_check(posix_disk(), unlabeled, NULL, NULL), ERR_OK);
     buf_reset(&name);
     backup_file_name(&labeled, &name);

@@ -48,7 +48,7 @@ void retention_find_ages(const struct retention *retention, const struct backup_
     }
 }
 
-void retention_keep_last_states(const struct backup_file *files, size_t count, bool *drops)
+void retention_keep_last_states(const struct backup_file *files, size_t count, bool *to_delete)
 {
     unsigned kept = 0;
     /* Each iteration handles one timeline, files[begin..end), starting with the newest. */
@@ -61,7 +61,7 @@ void retention_keep_last_states(const struct backup_file *files, size_t count, b
             }
         }
         for (size_t i = begin; i < end && snapshot != NULL; i++) {
-            drops[i] = drops[i] && &files[i] != snapshot && files[i].last <= snapshot->last;
+            to_delete[i] = to_delete[i] && &files[i] != snapshot && files[i].last <= snapshot->last;
         }
         kept += snapshot != NULL;
         end = begin;
@@ -70,7 +70,7 @@ void retention_keep_last_states(const struct backup_file *files, size_t count, b
 
 /* Keeps each snapshot that lies within a retained change file that continues an earlier retained snapshot. The
  * revisions of that file are listed as restorable, and only snapshots have their users and roles. */
-static void keep_snapshots_for_auth(const struct backup_file *files, size_t count, bool *drops)
+static void keep_snapshots_for_auth(const struct backup_file *files, size_t count, bool *to_delete)
 {
     const struct backup_file *base = NULL;    /* the last snapshot that stays */
     const struct backup_file *changes = NULL; /* the last change file that stays */
@@ -78,13 +78,13 @@ static void keep_snapshots_for_auth(const struct backup_file *files, size_t coun
         const struct backup_file *file = &files[i];
         const struct backup_file *next = i + 1 < count ? &files[i + 1] : NULL;
         if (!file->is_snapshot) {
-            changes = drops[i] ? changes : file;
+            changes = to_delete[i] ? changes : file;
             continue;
         }
         /* True if the next file is another snapshot of this revision, or has the changes directly after it. */
         bool is_followed =
             next != NULL && next->timeline == file->timeline && next->after == file->last;
-        if (is_followed && !next->is_snapshot && !drops[i + 1]) {
+        if (is_followed && !next->is_snapshot && !to_delete[i + 1]) {
             changes = next;
         }
         /* Keep the snapshot if `changes` leads from `base` past it. Of several snapshots of one revision, a restore
@@ -92,16 +92,16 @@ static void keep_snapshots_for_auth(const struct backup_file *files, size_t coun
         if (base != NULL && changes != NULL && base->timeline == file->timeline &&
             changes->timeline == file->timeline && changes->after <= base->last &&
             file->last < changes->last && !(is_followed && next->is_snapshot)) {
-            drops[i] = false;
+            to_delete[i] = false;
         }
-        base = drops[i] ? base : file;
+        base = to_delete[i] ? base : file;
     }
 }
 
 const struct backup_file *retention_choose(const struct retention *retention,
                                            const struct backup_file *files, size_t count,
                                            size_t protected, struct retention_clock clock,
-                                           bool *drops_out)
+                                           bool *to_delete_out)
 {
     int64_t *ages = mem_array(count + 1, sizeof(ages[0]));
     const struct backup_file *base_snapshot = NULL; /* the newest snapshot aged all_ms or more */
@@ -117,12 +117,12 @@ const struct backup_file *retention_choose(const struct retention *retention,
     int64_t day = -1;
     for (size_t i = 0; i < count; i++) {
         const struct backup_file *file = &files[i];
-        drops_out[i] = false;
+        to_delete_out[i] = false;
         if (base_snapshot == NULL || file >= base_snapshot) {
             continue;
         }
         if (!file->is_snapshot) {
-            drops_out[i] =
+            to_delete_out[i] =
                 file->timeline != base_snapshot->timeline || file->last <= base_snapshot->last;
             continue;
         }
@@ -130,10 +130,10 @@ const struct backup_file *retention_choose(const struct retention *retention,
         bool is_kept_daily = file->ms / DAY_MS != day && ages[i] <= retention->daily_ms;
         hour = file->ms / HOUR_MS;
         day = file->ms / DAY_MS;
-        drops_out[i] = !is_kept_hourly && !is_kept_daily;
+        to_delete_out[i] = !is_kept_hourly && !is_kept_daily;
     }
-    retention_keep_last_states(files, count, drops_out);
-    keep_snapshots_for_auth(files, count, drops_out);
+    retention_keep_last_states(files, count, to_delete_out);
+    keep_snapshots_for_auth(files, count, to_delete_out);
     mem_free(ages);
     return base_snapshot;
 }

@@ -33,20 +33,20 @@ struct retention_clock {
     int64_t now_ms; /* the wall clock */
     int64_t
         uptime_ms; /* by the monotonic clock, since the service started or the wall clock was stepped */
-    bool is_thinned; /* Recent snapshots may be far apart, because of backup/thinning.h. */
+    bool is_thinned; /* Recent snapshots may be far apart, because some were deleted for space. */
 };
 
-/* Sets drops_out[i] where files[i] has expired. `files` are all files of a directory. The files from position
- * `protected` on are never dropped, nor is what a restore needs to use them. Returns the snapshot before which the
+/* Sets to_delete_out[i] where files[i] has expired. `files` are all files of a directory. The files from position
+ * `protected` on never expire, nor does what a restore needs to use them. Returns the snapshot before which the
  * changes have expired, or NULL. */
 const struct backup_file *retention_choose(const struct retention *retention,
                                            const struct backup_file *files, size_t count,
                                            size_t protected, struct retention_clock clock,
-                                           bool *drops_out);
+                                           bool *to_delete_out);
 /* Sets ages[i], in milliseconds, where files[i] is a snapshot. */
 void retention_find_ages(const struct retention *retention, const struct backup_file *files,
                          size_t count, struct retention_clock clock, int64_t *ages);
-/* Clears drops[i] for the newest snapshot of the newest timelines, and for the changes after it. */
-void retention_keep_last_states(const struct backup_file *files, size_t count, bool *drops);
+/* Clears to_delete[i] for the newest snapshot of the newest timelines, and for the changes after it. */
+void retention_keep_last_states(const struct backup_file *files, size_t count, bool *to_delete);
 
 #endif

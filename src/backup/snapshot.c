@@ -148,7 +148,7 @@ static struct backup_ends get_ends(const uint8_t *in)
 }
 
 FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
-                               struct backup_notes notes, struct errbuf *why)
+                               struct backup_label_notes notes, struct errbuf *why)
 {
     uint8_t label[LABEL_LEN] = LABEL_MAGIC;
     struct pass pass = {.label = label};
@@ -184,11 +184,11 @@ void backup_snapshot_read_label(struct slice head, struct backup_file *out)
     out->ms = ms <= LABEL_MS_MAX ? (int64_t)ms : 0;
 }
 
-struct backup_notes backup_snapshot_read_notes(struct disk *disk, const char *path)
+struct backup_label_notes backup_snapshot_read_label_notes(struct disk *disk, const char *path)
 {
     uint8_t head[LABEL_OFFSET + LABEL_LEN];
     const uint8_t *label = head + LABEL_OFFSET;
-    struct backup_notes notes = {0};
+    struct backup_label_notes notes = {0};
     if (backup_read_head(disk, path, head, sizeof(head)) &&
         memcmp(label, LABEL_MAGIC, sizeof(LABEL_MAGIC)) == 0 &&
         label[NOTES_OFFSET] <= DESCENT_UNRELATED) {

@@ -55,8 +55,9 @@ enum backup_descent {
     DESCENT_UNRELATED = 2, /* `origin` does not continue the timelines before it */
 };
 
-/* What the service knew when it stored a snapshot, and the remaining files may no longer show. All zero: nothing. */
-struct backup_notes {
+/* A snapshot's label is metadata in its first page: its timeline, its time, and these notes. The notes are what the
+ * service knew when it stored the snapshot, and the remaining files may no longer show. All zero: nothing. */
+struct backup_label_notes {
     enum backup_descent descent;
     uint64_t origin;         /* the snapshot's timeline, or its oldest ancestor */
     int64_t gap_after;       /* The changes after this revision were lost; 0: none were. */
@@ -66,10 +67,10 @@ struct backup_notes {
 /* Writes file->timeline, file->ms and the notes into unused bytes of the first page, and updates the digest. A restore
  * from standard input has no file names, and needs this label to keep timelines apart. */
 FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
-                               struct backup_notes notes, struct errbuf *why);
+                               struct backup_label_notes notes, struct errbuf *why);
 /* Sets out->timeline and out->ms from the first bytes of a snapshot, if it has a label. */
 void backup_snapshot_read_label(struct slice head, struct backup_file *out);
 /* The result is all zero if the snapshot is unreadable, or is from a release without notes. */
-struct backup_notes backup_snapshot_read_notes(struct disk *disk, const char *path);
+struct backup_label_notes backup_snapshot_read_label_notes(struct disk *disk, const char *path);
 
 #endif

@@ -35,7 +35,7 @@ struct backup_status {
      * `uploads` had only this record. */
     struct changefile_point sent;
     uint64_t unsent;                  /* the number of files that wait for their upload */
-    bool has_hook;                    /* the service runs an upload command (--exec) */
+    bool has_hook;                    /* the service runs a hook (--exec) */
     bool deletes_sent;                /* the service runs with --delete-sent */
     uint64_t hook_checksum;           /* of the command that `uploads` belongs to; 0: no record */
     struct changefile_point uploaded; /* the off-site copy has all writes up to this time */

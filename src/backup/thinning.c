@@ -105,7 +105,7 @@ static FALLIBLE verify_redundant(struct backup_folder *folder, struct candidate 
     uint64_t base_auth = 0;
     TRY(hash_auth(folder->disk, path, &auth, why));
     TRY(hash_auth(folder->disk, base_path, &base_auth, why));
-    if (auth != base_auth || backup_snapshot_read_notes(folder->disk, path).gap_after != 0) {
+    if (auth != base_auth || backup_snapshot_read_label_notes(folder->disk, path).gap_after != 0) {
         return ERR_INVALID;
     }
     backup_folder_select(folder, candidate.base->timeline);
@@ -282,10 +282,10 @@ static FALLIBLE delete_file(struct backup_folder *folder, const struct backup_fi
                             struct errbuf *why)
 {
     TRY(backup_delete(folder->disk, backup_folder_path(folder, file), why));
-    bool *drops = mem_array(folder->all_count, sizeof(drops[0]));
-    drops[file - folder->all] = true;
-    backup_folder_forget(folder, drops);
-    mem_free(drops);
+    bool *to_delete = mem_array(folder->all_count, sizeof(to_delete[0]));
+    to_delete[file - folder->all] = true;
+    backup_folder_forget(folder, to_delete);
+    mem_free(to_delete);
     return ERR_OK;
 }
 

@@ -45,6 +45,8 @@ static bool is_extension(const struct config_row *row)
     return strcmp(row->section, CONFIG_EXTENSIONS_SECTION) == 0;
 }
 
+/* Saves the text of each given setting in priv->given_values, before later steps replace values with derived ones.
+ * For --feature-gates, that is the text as it was typed. */
 void config__record_given(struct config *config)
 {
     struct config_priv *priv = config->priv;
@@ -52,7 +54,8 @@ void config__record_given(struct config *config)
     for (size_t i = 0; priv->prints_upstream && i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
         const struct yaml_node *node = config__file_node(config, row);
-        /* A key without a value stands for the default of upstream's release, which may not be ours. */
+        /* Treat a YAML key without a value as not given. It stands for the default of upstream's release, which may
+         * differ from ours. */
         bool is_null =
             node != NULL && node->kind == YAML_KIND_NULL && !config__is_non_default(config, row);
         if (priv->origins[i] != CONFIG_ORIGIN_NONE && !is_null) {
@@ -63,8 +66,8 @@ void config__record_given(struct config *config)
     }
 }
 
-/* Returns true for a name or URL that etcd.c has derived from the host's name or address, so that it differs from
- * the given or default value. */
+/* Returns true if the effective name or URL differs from the given value, or from the default if none was given.
+ * etcd.c has then derived it from the host's name or address, which upstream would not do in the same way. */
 static bool is_derived_from_host(const struct config *config, const struct config_row *row)
 {
     const char *given = config->priv->given_values[config__row_index(row)];
@@ -72,7 +75,9 @@ static bool is_derived_from_host(const struct config *config, const struct confi
            strcmp(config__value_text(config, row), given != NULL ? given : row->initial) != 0;
 }
 
-/* Returns the setting because of which upstream cannot use the configuration file, or NULL. */
+/* Returns the first setting that keeps upstream from using the configuration file as it is, or NULL. That is --join,
+ * which upstream lacks; --force-new-cluster, which is left out; a retention that needs a mode; a name or URL that was
+ * derived from the host; or a value in a syntax that only etcd.c accepts. */
 static const char *find_incompatible_setting(const struct config *config)
 {
     const char *retention = config->auto_compaction_retention;
@@ -170,6 +175,10 @@ FALLIBLE config_print_upstream(const struct config *config, struct buf *out, str
                    incompatible);
     }
     print_variable(config, "config-file", keeps_file ? config->config_file : NULL, out);
+    /* For each setting, the first case that applies:
+     *  - It is a given extension, or an enabled --force-new-cluster: note that it is left out.
+     *  - The file must be replaced, but no variable can express the setting: fail.
+     *  - No file is kept: print the setting's variable, if it has a value to print. */
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
         if (config->priv->given_values[i] != NULL &&

@@ -3,11 +3,17 @@
  *   share   a node of the tree: the root, a member, a client, or a connection (a leaf)
  *   debt    how far a share's `start` is ahead of its parent's virtual time
  *   grace   the cost that may follow a large item without waiting for that item's debt
+ *   light   said of a share for which far less cost arrives than for its siblings
+ *   run     consecutive items that are served from one leaf: up to FAIR_RUN_COST, or one large item
  *   period  the time between two calls of fair_queue_sweep()
  *   epoch   EPOCH_SWEEPS periods. A debt expires at the end of the epoch after the one in which it arose.
  *
- * Each parent keeps its children that have items in a heap, ordered by finish_of(). To save heap operations,
- * consecutive pushes to a leaf, or serves from it, form a run, and end_run() updates the heaps once. */
+ * Example of the grace: an item of 1 MiB advances its share's `start` by 1 MiB, and sets a grace of 16 KiB. A next
+ * run of 4 KiB is ordered as if the 1 MiB had not been charged, and leaves 12 KiB of grace. A next run of 20 KiB
+ * does not fit, and waits until the busy siblings have been served about 1 MiB each.
+ *
+ * Each parent keeps its children that have items in a heap, ordered by finish_of(). To save heap operations, the
+ * heaps are updated only once after a run, or after consecutive pushes to one leaf: see flush_pending_leaf(). */
 #include "server/fair_queue.h"
 
 #include "base/budget.h"
@@ -34,7 +40,7 @@ struct fair_share {
     uint64_t next_cost;         /* of the run that it would be served next */
     uint64_t large_cost;        /* of the last item above FAIR_RUN_COST */
     uint64_t grace;             /* what may still be served as if that item had not been charged */
-    uint64_t serial;            /* of its last move in the heap; equal shares take turns by it */
+    uint64_t serial;            /* of its last move in the heap; breaks ties in the order */
 
     /* The cost that has arrived in the last periods between sweeps; the current one is first. */
     uint64_t arrived[PERIODS];
@@ -56,9 +62,9 @@ struct fair_queue {
     uint64_t next_serial;
     uint64_t sweeps;
     struct fair_share *last_leaf; /* a cache of find_or_create_leaf() */
-    /* The leaf that was last served or pushed to. The heaps are out of date until end_run(). */
-    struct fair_share *run;
-    uint64_t run_cost; /* served in this run; 0 for a run of pushes */
+    /* The leaf that was last served or pushed to. The heaps are out of date until flush_pending_leaf(). */
+    struct fair_share *pending_leaf;
+    uint64_t run_cost; /* served from it in this run; 0 if it was pushed to */
 };
 
 static struct fair_share *share_at(const struct heap_node *node)
@@ -188,7 +194,7 @@ static void charge_and_requeue(struct fair_queue *queue, struct fair_share *leaf
         budget_spend(&share->grace, cost);
         if (is_large_item) {
             share->large_cost = cost;
-            share->grace = FAIR_LIGHT_COST;
+            share->grace = FAIR_SMALL_COST;
         }
         parent->now += cost / parent->child_count;
         if (item != NULL || child != NULL) {
@@ -199,12 +205,14 @@ static void charge_and_requeue(struct fair_queue *queue, struct fair_share *leaf
     }
 }
 
-/* Charges the current run. Only a single large item can have made it exceed FAIR_RUN_COST. */
-static void end_run(struct fair_queue *queue)
+/* Charges the current run, if any, and updates the heaps for the pending leaf. Only a single large item can have
+ * made the run exceed FAIR_RUN_COST. */
+static void flush_pending_leaf(struct fair_queue *queue)
 {
-    if (queue->run != NULL) {
-        charge_and_requeue(queue, queue->run, queue->run_cost, queue->run_cost > FAIR_RUN_COST);
-        queue->run = NULL;
+    if (queue->pending_leaf != NULL) {
+        charge_and_requeue(queue, queue->pending_leaf, queue->run_cost,
+                           queue->run_cost > FAIR_RUN_COST);
+        queue->pending_leaf = NULL;
         queue->run_cost = 0;
     }
 }
@@ -238,21 +246,21 @@ void fair_queue_push(struct fair_queue *queue, const struct fair_path *path, str
     ASSERT(item->leaf == NULL);
     ASSERT(item->cost > 0);
     item->leaf = find_or_create_leaf(queue, path);
-    if (queue->run != item->leaf || queue->run_cost > 0) {
-        end_run(queue);
+    if (queue->pending_leaf != item->leaf || queue->run_cost > 0) {
+        flush_pending_leaf(queue);
     }
     list_add_tail(&item->leaf->items, &item->link);
     item->leaf->items_cost += item->cost;
-    queue->run = item->leaf;
+    queue->pending_leaf = item->leaf;
 }
 
 struct fair_item *fair_queue_peek(struct fair_queue *queue)
 {
-    struct fair_item *next = queue->run_cost == 0 ? NULL : first_item(queue->run);
+    struct fair_item *next = queue->run_cost == 0 ? NULL : first_item(queue->pending_leaf);
     if (next != NULL && queue->run_cost + next->cost <= FAIR_RUN_COST) {
         return next;
     }
-    end_run(queue);
+    flush_pending_leaf(queue);
     const struct fair_share *share = &queue->root;
     while (share->waiting.count > 0) {
         share = share_at(heap_min(&share->waiting));
@@ -263,10 +271,10 @@ struct fair_item *fair_queue_peek(struct fair_queue *queue)
 void fair_queue_serve(struct fair_queue *queue, struct fair_item *item)
 {
     ASSERT(item == first_item(item->leaf));
-    if (queue->run != item->leaf) {
-        end_run(queue);
+    if (queue->pending_leaf != item->leaf) {
+        flush_pending_leaf(queue);
     }
-    queue->run = item->leaf;
+    queue->pending_leaf = item->leaf;
     queue->run_cost += item->cost;
     item->leaf->items_cost -= item->cost;
     list_del(&item->link);
@@ -275,7 +283,7 @@ void fair_queue_serve(struct fair_queue *queue, struct fair_item *item)
 
 void fair_queue_remove(struct fair_queue *queue, struct fair_item *item)
 {
-    end_run(queue);
+    flush_pending_leaf(queue);
     struct fair_share *leaf = item->leaf;
     bool was_first = item == first_item(leaf);
     leaf->items_cost -= item->cost;
@@ -289,18 +297,18 @@ void fair_queue_remove(struct fair_queue *queue, struct fair_item *item)
 void fair_queue_charge(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)
 {
     struct fair_share *leaf = find_or_create_leaf(queue, path);
-    end_run(queue);
+    flush_pending_leaf(queue);
     charge_and_requeue(queue, leaf, cost, false);
 }
 
-void fair_queue_note(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)
+void fair_queue_count_arrival(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)
 {
     find_or_create_leaf(queue, path)->arrived[0] += cost;
 }
 
-bool fair_item_is_light(const struct fair_item *item)
+bool fair_item_has_short_backlog(const struct fair_item *item)
 {
-    return item->leaf->items_cost <= FAIR_LIGHT_COST;
+    return item->leaf->items_cost <= FAIR_SMALL_COST;
 }
 
 /* Raises the share's virtual time to the earliest start among its waiting children, because idle children slow it
@@ -377,7 +385,7 @@ static void expire_debt(struct fair_share *share)
 
 bool fair_queue_sweep(struct fair_queue *queue)
 {
-    end_run(queue);
+    flush_pending_leaf(queue);
     bool has_light_share = sum_arrivals_and_find_light(queue);
     queue->last_leaf = NULL;
     begin_period(&queue->root);

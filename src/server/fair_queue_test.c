@@ -21,7 +21,7 @@ static void push(struct fair_queue *queue, struct leaf *leaf, uint64_t cost)
 {
     struct fair_item *item = &leaf->items[(leaf->first + leaf->count++) % DEPTH];
     *item = (struct fair_item){.cost = cost};
-    fair_queue_note(queue, &leaf->path, cost);
+    fair_queue_count_arrival(queue, &leaf->path, cost);
     fair_queue_push(queue, &leaf->path, item);
 }
 
@@ -111,7 +111,7 @@ TEST(fair_queue, a_few_cheap_items_follow_a_large_one_of_their_leaf_at_once)
         push(queue, &leaves[i], COST_MAX);
     }
     struct leaf *first = serve(queue, leaves, ARRAY_LEN(leaves));
-    for (uint64_t cost = 0; cost < FAIR_LIGHT_COST; cost += 1024) {
+    for (uint64_t cost = 0; cost < FAIR_SMALL_COST; cost += 1024) {
         push(queue, first, 1024);
         assert_ptr_equal(serve(queue, leaves, ARRAY_LEN(leaves)), first);
     }
@@ -163,7 +163,7 @@ static void check_old_debt(size_t level, bool is_charged, unsigned waiting_mask)
             (void)serve(queue, leaves, 2);
         }
         for (unsigned i = 0; i < 2; i++) {
-            fair_queue_note(queue, &leaves[i].path, 100);
+            fair_queue_count_arrival(queue, &leaves[i].path, 100);
             if ((waiting_mask >> i & 1) != 0) {
                 push(queue, &leaves[i], 100);
             }
@@ -208,8 +208,8 @@ TEST(fair_queue, a_large_item_gets_its_turn_however_slowly_the_queue_is_served)
 
 static bool sweep_after(struct fair_queue *queue, uint64_t first_cost, uint64_t second_cost)
 {
-    fair_queue_note(queue, &(struct fair_path){{1, 1, 1}}, first_cost);
-    fair_queue_note(queue, &(struct fair_path){{1, 1, 2}}, second_cost);
+    fair_queue_count_arrival(queue, &(struct fair_path){{1, 1, 1}}, first_cost);
+    fair_queue_count_arrival(queue, &(struct fair_path){{1, 1, 2}}, second_cost);
     return fair_queue_sweep(queue);
 }
 

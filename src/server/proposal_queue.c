@@ -315,7 +315,8 @@ static bool fits(const struct queued *queued, const struct proposal_batch *batch
     if (queued->proposal.has_request && queued->proposal.payload->len > batch->request_bytes_max) {
         return false;
     }
-    return !batch->is_for_light || (queued->item.leaf != NULL && fair_item_is_light(&queued->item));
+    return !batch->is_for_light ||
+           (queued->item.leaf != NULL && fair_item_has_short_backlog(&queued->item));
 }
 
 /* Returns the oldest proposal if nothing competes or it is owed its turn, and otherwise the fair queue's choice. */
@@ -376,7 +377,7 @@ void proposal_queue_note(struct proposal_queue *queue, raft_id member, struct fl
                          uint64_t cost)
 {
     const struct fair_path path = path_of(member, flow);
-    fair_queue_note(queue->fair, &path, cost);
+    fair_queue_count_arrival(queue->fair, &path, cost);
 }
 
 void proposal_queue_charge(struct proposal_queue *queue, raft_id member, struct flow flow,

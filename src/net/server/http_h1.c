@@ -472,16 +472,16 @@ static const char *connection_text(struct http_request *request, enum http1_fram
 static enum http1_framing framing_of(const struct http_request *request,
                                      const struct http_response_head *answer)
 {
-    return !answer->has_body  ? HTTP1_NONE
-           : answer->is_whole ? HTTP1_LENGTH
-           : request->is_old  ? HTTP1_CLOSE
-                              : HTTP1_CHUNKED;
+    return !answer->has_body          ? HTTP1_NONE
+           : answer->has_known_length ? HTTP1_LENGTH
+           : request->is_old          ? HTTP1_CLOSE
+                                      : HTTP1_CHUNKED;
 }
 
 static void wire_head(struct http_request *request, const struct http_response_head *answer)
 {
     enum http1_framing framing = framing_of(request, answer);
-    if (answer->is_whole) {
+    if (answer->has_known_length) {
         request->keep_alive = request->keep_alive && !request->is_open;
     } else {
         timer_stop(request->server->loop, &request->conn->timer); /* of an open body */

@@ -284,7 +284,7 @@ void http_reply(struct http_request *request, unsigned status, const struct http
     struct http_response_head response = {.status = status,
                                           .field_count = field_count,
                                           .has_body = has_body(status),
-                                          .is_whole = true,
+                                          .has_known_length = true,
                                           .body_len = body.len};
     if (http__can_write(request)) {
         head_write(request, fields, &response);

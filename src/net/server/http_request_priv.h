@@ -15,8 +15,8 @@ struct http_response_head {
     unsigned status;
     const struct http1_field *fields; /* sorted by name, as Go writes them */
     size_t field_count;
-    bool has_body; /* false for the statuses 1xx, 204 and 304 */
-    bool is_whole; /* the body has body_len bytes and follows in one piece; else it is streamed */
+    bool has_body;         /* false for the statuses 1xx, 204 and 304 */
+    bool has_known_length; /* body_len bytes follow in one piece; else the body is streamed */
     uint64_t body_len;
 };
 
@@ -24,8 +24,8 @@ struct http_response_head {
 struct http_wire {
     void (*head)(struct http_request *request, const struct http_response_head *response);
     void (*body)(struct http_request *request, struct slice bytes); /* not empty; copied */
-    /* Frees the request. Unless `is_whole`, the client must see that the body was truncated. */
-    void (*end)(struct http_request *request, bool is_whole);
+    /* Frees the request. Unless `is_complete`, the client must see that the body was truncated. */
+    void (*end)(struct http_request *request, bool is_complete);
     /* after false, on_event reports when it is writable */
     bool (*is_writable)(struct http_request *request);
     struct send_reserve *(*reserve)(struct http_request *request);

@@ -10,6 +10,8 @@
  *                                     body in pieces, and `held` has only what arrives while its input is paused.
  *   refused    `refusal` is set       The body is discarded, and the error is sent after its end.
  *
+ * request->refusal is NULL if the request is not refused, "" for a plain 413, and otherwise the JSON body of a 429.
+ *
  * Buffered bytes are counted twice: by grpc_call__hold() for the connection's limit, and by intake_hold() for the
  * server's. call->owner is the call's reference count, of which the handler holds one. */
 #include "base/mem.h"
@@ -64,15 +66,16 @@ static void wire_head(struct http_request *request, const struct http_response_h
             (struct h2_field){.name = to_lowercase(arena, response->fields[i].name),
                               .value = without_line_breaks(arena, response->fields[i].value)};
     }
-    if (response->has_body && response->is_whole) {
+    if (response->has_body && response->has_known_length) {
         char *text = arena_printf(arena, "%llu", (unsigned long long)response->body_len);
+        /* `is_passing` keeps the field out of the HPACK table, because its value rarely repeats. */
         fields[count++] = (struct h2_field){
             .name = SLICE("content-length"), .value = slice_str(text), .is_passing = true};
     }
     http1_date(env_now_wall(request->server->env) / (int64_t)NS_PER_SEC, date);
     fields[count++] = (struct h2_field){.name = SLICE("date"), .value = slice_str(date)};
-    bool has_body =
-        response->has_body && !request->is_head && !(response->is_whole && response->body_len == 0);
+    bool has_body = response->has_body && !request->is_head &&
+                    !(response->has_known_length && response->body_len == 0);
     call->headers_sent = true;
     call->conn->has_sent = true;
     h2_respond(call->conn->h2, call->id, fields, count, has_body);
@@ -93,7 +96,7 @@ static void wire_body(struct http_request *request, struct slice bytes)
 
 /* Ends the response, or resets the stream if it is incomplete. Frees the request, and drops the handler's
  * reference. */
-static void wire_end(struct http_request *request, bool is_whole)
+static void wire_end(struct http_request *request, bool is_complete)
 {
     struct grpc_call *call = request->call;
     bool can_write = http__can_write(request);
@@ -106,7 +109,7 @@ static void wire_end(struct http_request *request, bool is_whole)
     if (can_write) {
         grpc_call__hold(call, 0);
         call->is_finished = true;
-        if (is_whole) {
+        if (is_complete) {
             h2_resume(call->conn->h2, call->id);
         } else {
             h2_reset(call->conn->h2, call->id, H2_INTERNAL_ERROR);

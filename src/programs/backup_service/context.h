@@ -8,7 +8,11 @@
  *   audit     a periodic proof through a gRPC proxy
  *   covered   the newest revision and time that the files can restore
  *   trouble   a failure that is being retried; it is logged, and shown in status.json
- *   hook      the upload command of --exec */
+ *   hook      the command of --exec, which uploads a file
+ *   sent      uploaded by the hook, as in --delete-sent, NAME.sent and the "unsent" count of status.json
+ *   label     the metadata that the service writes into a snapshot's first page (backup/snapshot.h)
+ *   thinning  deleting files before they expire, for lack of space (backup/thinning.h)
+ *   ledger    the file in which the service records its past and announced deletions (backup/ledger.h) */
 #ifndef BACKUP_SERVICE_CONTEXT_H
 #define BACKUP_SERVICE_CONTEXT_H
 
@@ -120,18 +124,18 @@ struct backup {
     bool (*is_proven)(const struct backup *backup);
 
     /* One thread each; NULL when nothing new may begin. */
-    struct executor *writer;   /* writes change files, one after the other */
-    struct executor *receiver; /* syncs snapshots */
-    struct executor *keeper;   /* deletes, merges and hashes: these must not overlap */
+    struct executor *changes_executor;  /* writes change files, one after the other */
+    struct executor *snapshot_executor; /* syncs snapshots */
+    struct executor *upkeep_executor;   /* deletes, merges and hashes: these must not overlap */
 
     /* Only control.c changes these. */
     enum backup_state state;
     bool is_stopping;
-    bool is_oversized;  /* see EVENT_OVERSIZED; until the next snapshot */
-    bool is_auth_stale; /* see EVENT_AUTH_CHANGED; until the next snapshot */
+    bool is_restore_oversized; /* see EVENT_OVERSIZED; until the next snapshot */
+    bool is_auth_stale;        /* see EVENT_AUTH_CHANGED; until the next snapshot */
     /* The recorded changes can only be restored with a snapshot of at least this revision, which does not exist yet.
      * 0: no snapshot is missing. */
-    int64_t required_snapshot;
+    int64_t required_snapshot_revision;
     /* The changes after this revision are lost, and no snapshot's label records that yet. 0: there is no such gap. */
     int64_t gap_after;
     struct backup_end end;    /* of the files that have been stored for status.timeline */

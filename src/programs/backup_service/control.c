@@ -100,7 +100,7 @@ static bool is_proven(const struct backup *backup)
 static void begin_upkeep(struct backup_service *service)
 {
     const struct backup *backup = &service->backup;
-    bool has_chain = is_proven(backup) && backup->required_snapshot == 0;
+    bool has_chain = is_proven(backup) && backup->required_snapshot_revision == 0;
     upkeep_begin(service->upkeep, has_chain ? recorder_stored(service->recorder) : 0,
                  hook_is_ready(service->hook_runner), hook_last_file(service->hook_runner));
 }
@@ -110,7 +110,7 @@ static void begin_upkeep(struct backup_service *service)
 static void update_coverage(struct backup_service *service)
 {
     struct backup *backup = &service->backup;
-    if (service->reached.revision != 0 && backup->required_snapshot == 0 &&
+    if (service->reached.revision != 0 && backup->required_snapshot_revision == 0 &&
         !backup->is_auth_stale && recorder_stored(service->recorder) >= service->reached.revision) {
         backup->status.covered = service->reached;
         service->reached.revision = 0;
@@ -191,11 +191,11 @@ static void adopt_snapshot(struct backup *backup, const struct backup_file *file
     }
     backup->auth = info->auth;
     backup->snapshot_index = info->index;
-    backup->is_auth_stale = backup->is_oversized = false;
+    backup->is_auth_stale = backup->is_restore_oversized = false;
     backup->recorded_compaction = info->compact_revision;
     backup->restore_bytes = info->size;
-    backup->required_snapshot =
-        file->last >= backup->required_snapshot ? 0 : backup->required_snapshot;
+    backup->required_snapshot_revision =
+        file->last >= backup->required_snapshot_revision ? 0 : backup->required_snapshot_revision;
 }
 
 static void on_snapshot_stored(struct backup_service *service, const struct backup_event *event)
@@ -207,9 +207,9 @@ static void on_snapshot_stored(struct backup_service *service, const struct back
         backup->gap_after = event->revision == backup->gap_after ? 0 : backup->gap_after;
     }
     on_file_stored(service, event);
-    bool is_urgent = backup->required_snapshot != 0 || backup->gap_after != 0;
+    bool is_urgent = backup->required_snapshot_revision != 0 || backup->gap_after != 0;
     snapshots_schedule(service->snapshots, is_urgent ? 0 : backup->options.snapshot_ns);
-    if (backup->required_snapshot == 0 && !backup->is_stopping) {
+    if (backup->required_snapshot_revision == 0 && !backup->is_stopping) {
         snapshots_request_hash(service->snapshots, recorder_last(service->recorder));
     }
 }
@@ -232,7 +232,7 @@ static void on_snapshot_due(struct backup_service *service, const struct backup_
 
 static void on_oversized(struct backup_service *service, const struct backup_event *event)
 {
-    service->backup.is_oversized = true;
+    service->backup.is_restore_oversized = true;
     snapshots_schedule(service->snapshots, 0);
 }
 
@@ -263,7 +263,8 @@ static void skip_gap(struct backup_service *service, int64_t revision)
               "the backup has a gap: the cluster compacted revisions before they were backed up; "
               "resuming from a newer snapshot",
               log_i64("first-missing-revision", revision + 1));
-    service->resume.from = backup->required_snapshot == 0 && snapshot > revision ? snapshot : 0;
+    service->resume.from =
+        backup->required_snapshot_revision == 0 && snapshot > revision ? snapshot : 0;
     if (service->resume.from == 0) {
         snapshots_cancel(service->snapshots);
     }
@@ -287,7 +288,7 @@ static void on_changes_lost(struct backup_service *service, const struct backup_
     const struct backup *backup = &service->backup;
     stop_recording(service);
     int64_t revision = recorder_last(service->recorder);
-    if (backup->required_snapshot == 0 && backup->status.snapshot.revision > revision) {
+    if (backup->required_snapshot_revision == 0 && backup->status.snapshot.revision > revision) {
         skip_gap(service, revision);
     } else {
         set_state(service, BACKUP_EXPLAINING);
@@ -314,7 +315,7 @@ static void on_files_lost(struct backup_service *service, const struct backup_ev
     }
     LOG_ERROR(backup->log, "the backup is incomplete; taking a snapshot to repair it",
               log_error(event->why));
-    backup->required_snapshot = event->revision;
+    backup->required_snapshot_revision = event->revision;
     /* Have the next snapshot's label record a gap after the newest snapshot. Only such a gap could be mistaken for
      * expired change files. */
     backup->gap_after = backup->status.snapshot.revision;
@@ -428,7 +429,7 @@ static void on_proven(struct backup_service *service, const struct backup_event 
 /* Restarts the watch to force a proof. Does nothing while the snapshot that a proof needs is missing. */
 static void start_audit(struct backup_service *service)
 {
-    if (is_proven(&service->backup) && service->backup.required_snapshot == 0) {
+    if (is_proven(&service->backup) && service->backup.required_snapshot_revision == 0) {
         restart_watch(service, BACKUP_AUDITING);
     }
 }
@@ -492,14 +493,14 @@ static void start_recording(struct backup_service *service, int64_t revision)
     bool is_continued = resume->from != 0;
     if (!is_continued) {
         *resume = (struct backup_resume){.from = revision};
-        backup->required_snapshot = revision;
+        backup->required_snapshot_revision = revision;
     }
     service->has_covered = false;
     LOG_INFO(backup->log, "recording changes", log_i64("after-revision", resume->from));
     set_state(service, is_continued ? BACKUP_RECONNECTING : BACKUP_STARTING);
     recorder_start(service->recorder, resume->from, resume->checksum);
     bool is_urgent =
-        backup->required_snapshot != 0 || backup->is_auth_stale || backup->gap_after != 0;
+        backup->required_snapshot_revision != 0 || backup->is_auth_stale || backup->gap_after != 0;
     snapshots_schedule(service->snapshots, is_urgent ? 0 : resume->wait_ns);
 }
 
@@ -640,7 +641,7 @@ static bool is_phase_done(const struct backup_service *service)
         return backup->is_stopping || service->has_failed;
     case PHASE_VERIFYING: /* If the proof fails, the next run records those changes again. */
         return service->is_out_of_time || loop_now(backup->loop) >= service->verify_deadline ||
-               backup->required_snapshot != 0 || !recorder_is_holding(service->recorder);
+               backup->required_snapshot_revision != 0 || !recorder_is_holding(service->recorder);
     case PHASE_FLUSHING:
         return service->is_out_of_time || recorder_is_idle(service->recorder);
     case PHASE_UPLOADING: /* The next run uploads any remaining files. */

@@ -9,7 +9,7 @@
 
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
-#define HORIZON_MS (3650 * DAY_MS)
+#define FORECAST_SPAN_MS (3650 * DAY_MS)
 #define RATE_WINDOW_MS (7 * DAY_MS)
 #define BYTES_MAX 1e18
 
@@ -25,9 +25,9 @@ struct model {
 
 static void set_tiers(struct model *model, const struct retention *retention)
 {
-    /* Add one interval, because the oldest revision needs the snapshot before it. Twice the horizon means forever. */
+    /* Add one interval, because the oldest revision needs the snapshot before it. Twice the span means forever. */
     model->ends_ms[TIER_ALL] =
-        retention->all_ms == 0 ? 2 * HORIZON_MS : retention->all_ms + retention->interval_ms;
+        retention->all_ms == 0 ? 2 * FORECAST_SPAN_MS : retention->all_ms + retention->interval_ms;
     model->ends_ms[TIER_HOURLY] = MAX(model->ends_ms[TIER_ALL], retention->hourly_ms);
     model->ends_ms[TIER_DAILY] = MAX(model->ends_ms[TIER_HOURLY], retention->daily_ms);
     model->spacing_ms[TIER_ALL] = MAX(retention->interval_ms, 1);
@@ -102,11 +102,11 @@ struct forecast forecast_make(const struct retention *retention, const struct ba
         }
     }
     double needed = predict_size(&model, folder, model.ends_ms[TIER_DAILY]);
-    forecast.needed = model.ends_ms[TIER_DAILY] >= 2 * HORIZON_MS || needed > BYTES_MAX
+    forecast.needed = model.ends_ms[TIER_DAILY] >= 2 * FORECAST_SPAN_MS || needed > BYTES_MAX
                           ? UINT64_MAX
                           : (uint64_t)needed;
     /* Find the first time at which the size exceeds the limit, in steps that grow with the distance. */
-    for (int64_t ms = 0; ms < HORIZON_MS && forecast.full_in_ms == INT64_MAX;
+    for (int64_t ms = 0; ms < FORECAST_SPAN_MS && forecast.full_in_ms == INT64_MAX;
          ms += MAX(HOUR_MS, ms / 16)) {
         forecast.full_in_ms = predict_size(&model, folder, ms) > (double)limit ? ms : INT64_MAX;
     }

@@ -21,7 +21,7 @@ backup_service_dep = declare_dependency(link_with: backup_service_lib, dependenc
 # years_test.c has files without content.
 years_wraps = []
 foreach name : ['backup_database_close', 'backup_database_open', 'backup_database_scan', 'backup_delete', 'backup_folder_open',
-                'backup_snapshot_check', 'changefile_read_end', 'disk_unlink', 'joining_choose']
+                'backup_snapshot_check', 'changefile_read_end', 'disk_unlink', 'merge_choose']
   years_wraps += '-Wl,--wrap=' + name
 endforeach
 

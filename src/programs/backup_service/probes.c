@@ -117,7 +117,7 @@ static void probe_size(struct probes *probes)
     struct backup *backup = probes->backup;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     if (backup->status.has_hook && backup->compact_revision > backup->recorded_compaction &&
-        probes->status == NULL && !backup->is_oversized) {
+        probes->status == NULL && !backup->is_restore_oversized) {
         probes->status =
             client_rpc_start(backup->client, METHOD_STATUS, &request,
                              loop_now(backup->loop) + BACKUP_RESPONSE_NS, on_status, probes);
@@ -160,7 +160,7 @@ static void on_auth(struct client_call *call, const struct client_result *result
     } else {
         backup__set_trouble(backup, TROUBLE_AUTH, NULL);
         if (!is_same_auth(&backup->auth, status) && !backup->is_stopping &&
-            backup->required_snapshot == 0) {
+            backup->required_snapshot_revision == 0) {
             LOG_INFO(backup->log, "taking a new backup snapshot to capture changed users or roles");
             backup__signal(backup, EVENT_AUTH_CHANGED);
         }
@@ -172,7 +172,7 @@ static void probe_auth(struct probes *probes)
 {
     struct backup *backup = probes->backup;
     if (probes->is_auth_in_flight || probes->has_no_auth_status || backup->is_auth_stale ||
-        backup->required_snapshot != 0) {
+        backup->required_snapshot_revision != 0) {
         return;
     }
     probes->auth = (struct client_call){CLIENT_CALL_OF(METHOD_AUTH_STATUS),

@@ -201,7 +201,7 @@ void prover_hash_files(struct prover *prover, int64_t on_disk, struct buf *held)
     prover->timeline = prover->backup->status.timeline;
     prover->is_hashing = true;
     prover->is_obsolete = false;
-    executor_submit(prover->backup->keeper, &prover->job);
+    executor_submit(prover->backup->upkeep_executor, &prover->job);
 }
 
 /* ---- the keys of the cluster ----------------------------------------------------------------- */

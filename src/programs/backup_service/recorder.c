@@ -129,10 +129,10 @@ static void run_store(struct job *job)
 
 static void store_next(struct recorder *recorder)
 {
-    if (recorder->backup->writer != NULL && recorder->storing == NULL &&
+    if (recorder->backup->changes_executor != NULL && recorder->storing == NULL &&
         !timer_running(&recorder->retry) && has_storable(recorder)) {
         recorder->storing = first_waiting(recorder);
-        executor_submit(recorder->backup->writer, &recorder->store);
+        executor_submit(recorder->backup->changes_executor, &recorder->store);
     }
 }
 

@@ -99,7 +99,7 @@ void reporter_write(struct reporter *reporter)
     struct backup *backup = reporter->backup;
     struct buf text = {0};
     reporter->is_write_pending = reporter->is_writing;
-    if (reporter->is_writing || backup->writer == NULL) {
+    if (reporter->is_writing || backup->changes_executor == NULL) {
         return;
     }
     format_status(backup, &text);
@@ -107,7 +107,7 @@ void reporter_write(struct reporter *reporter)
         buf_reset(&reporter->text);
         buf_append_slice(&reporter->text, buf_slice(&text));
         reporter->is_writing = true;
-        executor_submit(backup->writer, &reporter->job);
+        executor_submit(backup->changes_executor, &reporter->job);
     }
     buf_fini(&text);
 }

@@ -1,6 +1,6 @@
 /* At startup, the service continues the newest timeline (one history of the cluster, see backup/folder.h) if its
  * files are complete and readable. Otherwise it sets new_timeline_reason, and control.c starts a new one. This file
- * also reconciles the settings in status.json with the flags of this run: the upload command (--exec), and the size
+ * also reconciles the settings in status.json with the flags of this run: the hook (--exec), and the size
  * budget. */
 #include "programs/backup_service/resume.h"
 

@@ -81,10 +81,11 @@ void backup_service_close(struct backup_service **out)
     }
     ASSERT(service->phase == PHASE_OPENED || service->phase == PHASE_STOPPED);
     struct backup *backup = &service->backup;
-    struct executor *executors[] = {backup->writer, backup->receiver, backup->keeper};
-    backup->writer = NULL;
-    backup->receiver = NULL;
-    backup->keeper = NULL;
+    struct executor *executors[] = {backup->changes_executor, backup->snapshot_executor,
+                                    backup->upkeep_executor};
+    backup->changes_executor = NULL;
+    backup->snapshot_executor = NULL;
+    backup->upkeep_executor = NULL;
     for (size_t i = 0; i < ARRAY_LEN(executors); i++) {
         executor_close(&executors[i]); /* waits for its jobs */
     }
@@ -117,9 +118,9 @@ void backup_service_start(struct backup_service *service, struct client **client
     /* Avoid gRPC proxies with --namespace: their snapshots contain all keys, but their watch reports only some,
      * under other names. */
     client_avoid_namespaces(backup->client, backup->log);
-    backup->writer = env_executor_new(backup->env, "changes", 1);
-    backup->receiver = env_executor_new(backup->env, "snapshots", 1);
-    backup->keeper = env_executor_new(backup->env, "upkeep", 1);
+    backup->changes_executor = env_executor_new(backup->env, "changes", 1);
+    backup->snapshot_executor = env_executor_new(backup->env, "snapshots", 1);
+    backup->upkeep_executor = env_executor_new(backup->env, "upkeep", 1);
     service->recorder = recorder_new(backup);
     service->prover = prover_new(backup);
     service->probes = probes_new(backup);

@@ -517,8 +517,8 @@ void rig_stop(struct rig *rig)
 static bool has_caught_up(struct rig *rig)
 {
     const struct backup *backup = &rig->service->backup;
-    return backup->is_proven(backup) && backup->required_snapshot == 0 && !backup->is_auth_stale &&
-           backup->status.covered.revision == rig->revision;
+    return backup->is_proven(backup) && backup->required_snapshot_revision == 0 &&
+           !backup->is_auth_stale && backup->status.covered.revision == rig->revision;
 }
 
 void rig_catch_up(struct rig *rig)

@@ -295,7 +295,7 @@ TEST(backup_service, a_lost_connection_between_a_gap_and_its_snapshot_starts_a_n
     rig_write(&rig, 5);
     rig_compact(&rig);
     rig_cut(&rig, false);
-    RIG_AWAIT(&rig, rig.service->backup.required_snapshot != 0 &&
+    RIG_AWAIT(&rig, rig.service->backup.required_snapshot_revision != 0 &&
                         rig.service->backup.state == BACKUP_RECORDING);
     rig_cut(&rig, true);
     rig_write(&rig, 5);
@@ -435,7 +435,7 @@ TEST(backup_service, a_deleted_file_is_repaired_with_a_snapshot)
         struct rig rig;
         begin(&rig, 42);
         assert_int_equal(disk_unlink(rig_disk(&rig), newest_path(&rig, is_snapshot), NULL), ERR_OK);
-        RIG_AWAIT(&rig, rig.service->backup.required_snapshot != 0);
+        RIG_AWAIT(&rig, rig.service->backup.required_snapshot_revision != 0);
         rig_catch_up(&rig);
         assert_int_equal(rig_list(rig_disk(&rig)).timelines, 1);
         rig_check_restore(&rig, rig_disk(&rig), rig.revision);
@@ -532,7 +532,7 @@ TEST(backup_service, a_corrupt_file_is_set_aside_instead_of_uploaded)
     RIG_AWAIT(&rig, timer_running(&rig.process_end));
     rig_run(&rig, 500 * NS_PER_MS);
     assert_true(sim_disk_flip(rig_disk(&rig), path, 40, 0));
-    RIG_AWAIT(&rig, rig.service->backup.required_snapshot != 0);
+    RIG_AWAIT(&rig, rig.service->backup.required_snapshot_revision != 0);
     rig_catch_up(&rig);
     rig_stop(&rig);
     assert_true(disk_exists(rig_disk(&rig), arena_printf(&rig.arena, "%s.corrupt", path)));

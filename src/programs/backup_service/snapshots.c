@@ -1,6 +1,7 @@
 /* Each snapshot passes through the states of enum snapshot_state:
  *
- *   IDLE         The timer `due` starts the download into a .part file.
+ *   IDLE         The timer `due` starts the download into a .part file. If it fires while the cluster is not proven
+ *                (see HELD), it only sets `is_overdue`, and snapshots_resume() restarts it after the proof.
  *   DOWNLOADING  A failure schedules a retry.
  *   HELD         The download waits until prover.c has shown that the cluster continues the recorded history (a
  *                "proof"). Without a reconnect or a gRPC proxy, it moves on immediately.
@@ -43,16 +44,18 @@ struct snapshots {
     const char *compressed_part;
     atomic_bool is_canceled; /* by the shutdown, which cannot wait for a compression */
     enum snapshot_state state;
-    int64_t limit;   /* a snapshot of a higher revision may be of an abandoned history */
-    int64_t covered; /* status.covered when the download began; a member with less lags */
-    bool is_overdue; /* the timer fired before a proof; the download starts after it */
+    /* Set by snapshots_limit(): a snapshot of a higher revision may be of an abandoned history. */
+    int64_t limit_revision;
+    /* The newest revision in the files when the download began. An older snapshot comes from a lagging member. */
+    int64_t covered_revision;
+    bool is_overdue;              /* the timer fired before a proof; the download starts after it */
     struct client_rpc *hash_call; /* NULL: none is in flight */
     int64_t hash_revision;        /* the revision whose hash was requested */
     uint64_t hash_connects;       /* backup->connects at that time */
     /* The job owns the following in SNAPSHOT_STORING. */
     struct job store;
-    int64_t lowest; /* the range of acceptable revisions */
-    int64_t highest;
+    int64_t lowest_revision; /* the range of acceptable revisions */
+    int64_t highest_revision;
     struct changefile_point previous; /* the newest snapshot so far */
     struct backup_auth previous_auth;
     bool is_repair; /* this one replaces a snapshot that may be lost or outdated */
@@ -128,10 +131,10 @@ static void schedule_retry(struct snapshots *snapshots, const char *why)
 
 /* Returns the notes for the snapshot's label: how its timeline descends from older ones (backup/lineage.h), a gap
  * before it, and the ends of earlier timelines. */
-static struct backup_notes make_notes(const struct snapshots *snapshots)
+static struct backup_label_notes make_label_notes(const struct snapshots *snapshots)
 {
     const struct backup *backup = snapshots->backup;
-    struct backup_notes notes = {0};
+    struct backup_label_notes notes = {0};
     /* With --delete-sent, leave the descent unknown: the evidence is only in the off-site copy, where readers find
      * it. */
     bool is_decided = snapshots->deletes_sent;
@@ -163,7 +166,7 @@ static FALLIBLE compress_part(struct snapshots *snapshots, struct errbuf *why)
     return disk_rename(disk, target, snapshots->part, why);
 }
 
-/* Validates, labels and renames the download. Returns ERR_AGAIN if its revision is outside [lowest, highest]. */
+/* Validates, labels and renames the download. Returns ERR_AGAIN if its revision is not acceptable. */
 static FALLIBLE validate_and_store(struct snapshots *snapshots, struct errbuf *why)
 {
     struct disk *disk = snapshots->backup->env->disk;
@@ -171,7 +174,7 @@ static FALLIBLE validate_and_store(struct snapshots *snapshots, struct errbuf *w
     struct buf path = {0};
     TRY(backup_snapshot_read_info(disk, snapshots->part, &snapshots->info, why));
     file->after = file->last = snapshots->info.revision;
-    if (file->last < snapshots->lowest || file->last > snapshots->highest) {
+    if (file->last < snapshots->lowest_revision || file->last > snapshots->highest_revision) {
         return ERR_AGAIN;
     }
     /* If this snapshot must supersede one of the same revision, give it a later second. Such snapshots are ordered
@@ -183,7 +186,7 @@ static FALLIBLE validate_and_store(struct snapshots *snapshots, struct errbuf *w
         file->ms = next_second;
     }
     TRY(bolt_check_file(disk, snapshots->part, why));
-    TRY(backup_snapshot_label(disk, snapshots->part, file, make_notes(snapshots), why));
+    TRY(backup_snapshot_label(disk, snapshots->part, file, make_label_notes(snapshots), why));
     enum err err = file->is_compressed ? compress_part(snapshots, why) : ERR_OK;
     if (err == ERR_NOSPACE) {
         /* An uncompressed snapshot is better than none. */
@@ -234,6 +237,7 @@ static void on_stored(struct job *job)
     }
     LOG_INFO(backup->log, "took a snapshot", log_i64("revision", snapshots->file.last),
              log_u64("size", snapshots->file.size));
+    /* The event's `revision` names the gap that the label now records, or is 0. The snapshot's own is in `file`. */
     backup__report(backup, (struct backup_event){.kind = EVENT_SNAPSHOT_STORED,
                                                  .revision = snapshots->gap_after,
                                                  .file = &snapshots->file,
@@ -259,18 +263,18 @@ void snapshots_resume(struct snapshots *snapshots)
                              .size = snapshots->download.digest.size};
     snapshots->previous = status->snapshot;
     snapshots->previous_auth = backup->auth;
-    snapshots->is_repair = backup->required_snapshot != 0 || backup->is_auth_stale ||
-                           backup->is_oversized || backup->gap_after != 0;
+    snapshots->is_repair = backup->required_snapshot_revision != 0 || backup->is_auth_stale ||
+                           backup->is_restore_oversized || backup->gap_after != 0;
     snapshots->deletes_sent = status->deletes_sent;
     snapshots->gap_after = backup->gap_after;
     snapshots->ended = backup->ended;
-    snapshots->lowest = MAX(backup->required_snapshot, status->snapshot.revision);
-    if (snapshots->lowest < snapshots->covered) {
-        snapshots->lowest = snapshots->covered;
+    snapshots->lowest_revision = MAX(backup->required_snapshot_revision, status->snapshot.revision);
+    if (snapshots->lowest_revision < snapshots->covered_revision) {
+        snapshots->lowest_revision = snapshots->covered_revision;
     }
-    snapshots->highest = snapshots->limit;
+    snapshots->highest_revision = snapshots->limit_revision;
     snapshots->state = SNAPSHOT_STORING;
-    executor_submit(backup->receiver, &snapshots->store);
+    executor_submit(backup->snapshot_executor, &snapshots->store);
 }
 
 static void on_downloaded(struct download *download)
@@ -282,8 +286,9 @@ static void on_downloaded(struct download *download)
         return;
     }
     snapshots->state = SNAPSHOT_HELD;
-    /* Through a proxy, a snapshot waits for the next proof, unless the proof needs that snapshot. */
-    if (!snapshots->backup->is_proxied || snapshots->backup->required_snapshot != 0) {
+    /* Through a gRPC proxy, stay in HELD until the next proof, because the proxy may have hidden a reconnect during
+     * the download. Do not wait if the files need this snapshot to be restorable: no such proof starts without it. */
+    if (!snapshots->backup->is_proxied || snapshots->backup->required_snapshot_revision != 0) {
         snapshots_resume(snapshots);
     }
 }
@@ -313,8 +318,8 @@ static void on_due(struct timer *timer)
         return;
     }
     snapshots->state = SNAPSHOT_DOWNLOADING;
-    snapshots->limit = INT64_MAX;
-    snapshots->covered = backup->status.covered.revision;
+    snapshots->limit_revision = INT64_MAX;
+    snapshots->covered_revision = backup->status.covered.revision;
     size_t next_endpoint = snapshots->download.next_endpoint;
     snapshots->download = (struct download){.env = backup->env,
                                             .loop = backup->loop,
@@ -360,7 +365,7 @@ void snapshots_schedule(struct snapshots *snapshots, uint64_t wait_ns)
 
 void snapshots_limit(struct snapshots *snapshots, int64_t revision)
 {
-    snapshots->limit = MIN(revision, snapshots->limit);
+    snapshots->limit_revision = MIN(revision, snapshots->limit_revision);
 }
 
 void snapshots_cancel(struct snapshots *snapshots)

@@ -10,15 +10,16 @@
  * upload command of --exec. "Unsent" means not yet uploaded. */
 #include "programs/backup_service/upkeep.h"
 
-#include "backup/joining.h"
+#include "backup/merge.h"
 #include "backup/sent.h"
 #include "programs/backup_service/volume.h"
 
 #define CORRUPT_SUFFIX ".corrupt"
 /* A merge that fails on a full disk takes the remaining space from new change files for a moment. */
 #define MERGE_PAUSE_NS (60 * NS_PER_SEC)
-/* After a clock step nothing expires for this long, or for --keep if that is shorter. */
-#define STEP_PAUSE_MS INT64_C(3600000)
+/* After the wall clock has jumped, the ages of files may be wrong. No file expires for this long then, or for --keep
+ * if that is shorter. */
+#define CLOCK_JUMP_PAUSE_MS INT64_C(3600000)
 
 struct upkeep {
     struct backup *backup;
@@ -30,7 +31,7 @@ struct upkeep {
     /* The job owns the following while is_running. */
     bool has_hook;
     bool deletes_sent;
-    bool may_have_sent; /* the directory may hold NAME.sent files (backup/sent.h) */
+    bool may_have_sent_files; /* NAME.sent files (backup/sent.h) may be left to prune */
     bool may_expire;
     bool may_merge;
     bool may_upload;              /* the hook waits for a file, so the job validates the next one */
@@ -38,9 +39,9 @@ struct upkeep {
     struct uploads uploads;
     struct retention_clock clock;
     uint64_t timeline;
-    int64_t stored; /* the timeline's files must reach this revision; 0: no check */
+    int64_t stored_revision;          /* the timeline's files must reach it; 0: no check */
     struct changefile_point snapshot; /* the timeline's newest one */
-    int64_t joined;                   /* its change files are merged up to this revision */
+    int64_t merged_revision;          /* its change files are merged up to here */
     struct backup_folder folder;
     struct volume volume;
     uint64_t deleted;       /* files that this job has deleted, other than by merging */
@@ -65,8 +66,8 @@ static size_t first_unsent(const struct backup_folder *folder, const struct uplo
 
 /* For --delete-sent: marks the uploaded files for deletion, except for the newest snapshot and the current
  * timeline's newest change file. */
-static void drop_uploaded(const struct upkeep *upkeep, const struct backup_folder *folder,
-                          bool *drops)
+static void mark_uploaded_for_deletion(const struct upkeep *upkeep,
+                                       const struct backup_folder *folder, bool *to_delete)
 {
     bool has_snapshot = false;
     bool has_changes = false;
@@ -75,42 +76,45 @@ static void drop_uploaded(const struct upkeep *upkeep, const struct backup_folde
         bool *has_newer = file->is_snapshot ? &has_snapshot : &has_changes;
         bool is_superseded =
             *has_newer || (!file->is_snapshot && file->timeline != upkeep->timeline);
-        *has_newer = *has_newer || !drops[i];
-        drops[i] = drops[i] || (is_superseded && uploads_has(&upkeep->uploads, file));
+        *has_newer = *has_newer || !to_delete[i];
+        to_delete[i] = to_delete[i] || (is_superseded && uploads_has(&upkeep->uploads, file));
     }
 }
 
-/* Step 1. Files from the first unsent one on do not expire. */
+/* Step 1. Files from the first unsent one on do not expire. to_delete[i] marks folder->all[i]; the last loop clears
+ * the marks of the files that it could not delete, so that those stay in the listing. */
 static FALLIBLE delete_unneeded(struct upkeep *upkeep, struct backup_folder *folder,
                                 struct errbuf *why)
 {
-    bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
+    bool *to_delete = arena_zalloc(&folder->arena, folder->all_count * sizeof(to_delete[0]));
     size_t protected =
         upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
     enum err result = ERR_OK;
     struct ledger *ledger = volume_ledger(&upkeep->volume, folder);
-    const struct backup_file *horizon = NULL;
+    const struct backup_file *expired_before = NULL;
     if (upkeep->may_expire) {
-        horizon = retention_choose(&upkeep->backup->options.retention, folder->all,
-                                   folder->all_count, protected, upkeep->clock, drops);
+        expired_before = retention_choose(&upkeep->backup->options.retention, folder->all,
+                                          folder->all_count, protected, upkeep->clock, to_delete);
     }
-    /* Record in the ledger how far changes are deleted on purpose, so that they are not reported as lost. */
+    /* Record the revision up to which changes are deleted on purpose (the "horizon" of backup/ledger.h), so that
+     * they are not reported as lost. */
     if (upkeep->deletes_sent) {
         TRY(ledger_move_horizon(ledger, folder, folder->timeline, INT64_MAX, why));
-    } else if (horizon != NULL) {
-        TRY(ledger_move_horizon(ledger, folder, horizon->timeline, horizon->last, why));
+    } else if (expired_before != NULL) {
+        TRY(ledger_move_horizon(ledger, folder, expired_before->timeline, expired_before->last,
+                                why));
     }
     /* Mark the change files that a merged file contains. */
     for (bool has_timeline = backup_folder_select_first(folder); has_timeline;
          has_timeline = backup_folder_select_next(folder)) {
         for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
              file++) {
-            drops[file - folder->all] =
-                drops[file - folder->all] || joining_is_redundant(folder, file);
+            to_delete[file - folder->all] =
+                to_delete[file - folder->all] || merge_is_redundant(folder, file);
         }
     }
     if (upkeep->deletes_sent) {
-        drop_uploaded(upkeep, folder, drops);
+        mark_uploaded_for_deletion(upkeep, folder, to_delete);
     }
     /* Older files are deleted first, so that a crash in between leaves no gap. */
     for (size_t i = 0; i < folder->all_count; i++) {
@@ -118,16 +122,16 @@ static FALLIBLE delete_unneeded(struct upkeep *upkeep, struct backup_folder *fol
         bool is_in_use =
             backup_file_is_same(file, &upkeep->hook_file) && !uploads_has(&upkeep->uploads, file);
         enum err err = ERR_OK;
-        if (drops[i] && !is_in_use) {
+        if (to_delete[i] && !is_in_use) {
             err = upkeep->deletes_sent
                       ? backup_sent_remove(folder, file, why)
                       : disk_unlink(folder->disk, backup_folder_path(folder, file), why);
         }
-        drops[i] = drops[i] && !is_in_use && (err == ERR_OK || err == ERR_NOT_FOUND);
-        upkeep->deleted += drops[i];
+        to_delete[i] = to_delete[i] && !is_in_use && (err == ERR_OK || err == ERR_NOT_FOUND);
+        upkeep->deleted += to_delete[i];
         result = err == ERR_OK || err == ERR_NOT_FOUND ? result : err;
     }
-    backup_folder_forget(folder, drops);
+    backup_folder_forget(folder, to_delete);
     return result;
 }
 
@@ -173,17 +177,17 @@ static FALLIBLE make_room(struct upkeep *upkeep, struct errbuf *why)
 static FALLIBLE merge_once(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
-    struct joining joining;
+    struct merge merge;
     backup_folder_select(folder, upkeep->timeline);
     if (!upkeep->may_merge || upkeep->has_merge_failed ||
-        !joining_choose(folder, upkeep->joined, pinned_name(upkeep, folder),
-                        upkeep->volume.merge_bytes, &joining)) {
+        !merge_choose(folder, upkeep->merged_revision, pinned_name(upkeep, folder),
+                      upkeep->volume.merge_bytes, &merge)) {
         return ERR_OK;
     }
-    int64_t last = joining.files[joining.count - 1]->last;
-    enum err err = joining_do(folder, &joining, why);
+    int64_t last = merge.files[merge.count - 1]->last;
+    enum err err = merge_run(folder, &merge, why);
     if (err == ERR_OK) {
-        upkeep->joined = MAX(last, upkeep->joined);
+        upkeep->merged_revision = MAX(last, upkeep->merged_revision);
     } else if (folder->unreadable != NULL) {
         err = quarantine(upkeep, why);
     }
@@ -239,10 +243,10 @@ static void run_job(struct job *job)
             upkeep->why = err == ERR_OK ? upkeep->why : why;
         }
     } while (upkeep->err == ERR_AGAIN);
-    if (upkeep->is_listed && (upkeep->deletes_sent || upkeep->may_have_sent)) {
-        enum err err =
-            backup_sent_prune(upkeep->folder.disk, backup->options.path, &upkeep->may_have_sent,
-                              upkeep->err == ERR_OK ? &upkeep->why : NULL);
+    if (upkeep->is_listed && (upkeep->deletes_sent || upkeep->may_have_sent_files)) {
+        enum err err = backup_sent_prune(upkeep->folder.disk, backup->options.path,
+                                         &upkeep->may_have_sent_files,
+                                         upkeep->err == ERR_OK ? &upkeep->why : NULL);
         upkeep->err = upkeep->err == ERR_OK ? err : upkeep->err;
     }
 }
@@ -270,18 +274,19 @@ static void check_chain(struct upkeep *upkeep)
     struct backup *backup = upkeep->backup;
     const struct backup_status *status = &backup->status;
     struct errbuf why = {{0}};
-    if (upkeep->stored == 0 || upkeep->timeline != status->timeline ||
-        backup->required_snapshot != 0 || upkeep->snapshot.ms != status->snapshot.ms ||
+    if (upkeep->stored_revision == 0 || upkeep->timeline != status->timeline ||
+        backup->required_snapshot_revision != 0 || upkeep->snapshot.ms != status->snapshot.ms ||
         backup->is_stopping) {
         return;
     }
     backup_folder_select(&upkeep->folder, upkeep->timeline);
-    if (backup_check_newest(&upkeep->folder, upkeep->stored, upkeep->snapshot,
+    if (backup_check_newest(&upkeep->folder, upkeep->stored_revision, upkeep->snapshot,
                             status->deletes_sent ? &status->uploads : NULL, &why) != ERR_OK) {
         int64_t last = backup_folder_last(&upkeep->folder);
-        backup__report(backup, (struct backup_event){.kind = EVENT_FILES_LOST,
-                                                     .why = why.text,
-                                                     .revision = MAX(last, upkeep->stored)});
+        backup__report(backup,
+                       (struct backup_event){.kind = EVENT_FILES_LOST,
+                                             .why = why.text,
+                                             .revision = MAX(last, upkeep->stored_revision)});
     }
 }
 
@@ -314,6 +319,8 @@ static void on_done(struct job *job)
     volume_report(&upkeep->volume, backup);
     backup->files_deleted += upkeep->deleted;
     upkeep->deleted = 0;
+    /* Clear the trouble only after a pass that was allowed to merge. During the pause after a failed merge, a pass
+     * succeeds without showing that the cause is gone. */
     if (upkeep->err != ERR_OK || upkeep->may_merge) {
         backup__set_trouble(backup, TROUBLE_FOLDER,
                             upkeep->err == ERR_OK ? NULL : upkeep->why.text);
@@ -321,7 +328,7 @@ static void on_done(struct job *job)
     if (upkeep->has_merge_failed) {
         upkeep->merge_due = loop_now(loop) + MERGE_PAUSE_NS;
     }
-    if (upkeep->is_listed && backup->keeper != NULL) {
+    if (upkeep->is_listed && backup->upkeep_executor != NULL) {
         check_chain(upkeep);
         uploads_prune(&backup->status.uploads, &upkeep->folder);
         if (backup->status.has_hook) {
@@ -336,20 +343,20 @@ static void on_done(struct job *job)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static bool is_past_step_pause(const struct backup *backup, mono_ns now)
+static bool is_past_clock_jump_pause(const struct backup *backup, mono_ns now)
 {
     int64_t keep_ms = backup->options.retention.all_ms;
-    int64_t pause_ms = MIN(keep_ms, STEP_PAUSE_MS);
+    int64_t pause_ms = MIN(keep_ms, CLOCK_JUMP_PAUSE_MS);
     return backup->clock_steps == 0 || now >= backup->stepped + (uint64_t)pause_ms * NS_PER_MS;
 }
 
-void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
+void upkeep_begin(struct upkeep *upkeep, int64_t stored_revision, bool may_upload,
                   const struct backup_file *hook_file)
 {
     struct backup *backup = upkeep->backup;
     const struct backup_status *status = &backup->status;
     upkeep->is_pass_pending = upkeep->is_running;
-    if (upkeep->is_running || backup->keeper == NULL) {
+    if (upkeep->is_running || backup->upkeep_executor == NULL) {
         return;
     }
     upkeep->clock.now_ms = backup__now(backup);
@@ -357,7 +364,7 @@ void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
     mono_ns steady_since = backup->clock_steps == 0 ? backup->started : backup->stepped;
     upkeep->clock.uptime_ms = (int64_t)((now - steady_since) / NS_PER_MS);
     upkeep->clock.is_thinned = upkeep->volume.has_thinned && backup->clock_steps == 0;
-    upkeep->may_expire = is_past_step_pause(backup, now);
+    upkeep->may_expire = is_past_clock_jump_pause(backup, now);
     upkeep->may_merge = now >= upkeep->merge_due && !backup->is_stopping;
     upkeep->has_merge_failed = false;
     upkeep->has_hook = status->has_hook;
@@ -370,12 +377,12 @@ void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
     upkeep->volume.thinning.uploads = status->has_hook ? &upkeep->uploads : NULL;
     volume_prepare(&upkeep->volume, backup);
     uploads_copy(&status->uploads, &upkeep->uploads);
-    upkeep->joined = upkeep->timeline == status->timeline ? upkeep->joined : 0;
+    upkeep->merged_revision = upkeep->timeline == status->timeline ? upkeep->merged_revision : 0;
     upkeep->timeline = status->timeline;
     upkeep->snapshot = status->snapshot;
-    upkeep->stored = stored;
+    upkeep->stored_revision = stored_revision;
     upkeep->is_running = true;
-    executor_submit(backup->keeper, &upkeep->job);
+    executor_submit(backup->upkeep_executor, &upkeep->job);
 }
 
 bool upkeep_is_idle(const struct upkeep *upkeep)
@@ -398,7 +405,7 @@ struct upkeep *upkeep_new(struct backup *backup)
 {
     struct upkeep *upkeep = NEW(struct upkeep);
     upkeep->backup = backup;
-    upkeep->may_have_sent = true;
+    upkeep->may_have_sent_files = true;
     upkeep->job = (struct job){.run = run_job, .done = on_done};
     timer_init(&upkeep->timer, on_timer);
     timer_start(backup->loop, &upkeep->timer, loop_now(backup->loop));

@@ -11,7 +11,7 @@
  * (backup/ledger.h), which the metrics show. The last state of a timeline, its newest snapshot and tail, stays. */
 #include "programs/backup_service/volume.h"
 
-#include "backup/joining.h"
+#include "backup/merge.h"
 #include "backup/store.h"
 #include "cli/humanize.h"
 #include "programs/backup_service/forecast.h"
@@ -187,7 +187,7 @@ FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
     /* Scale the limits by the actual size if that is larger, so that a backup over its budget neither stops merging
      * nor takes a snapshot after every write. */
     uint64_t scale = MAX(capacity, size);
-    volume->merge_bytes = MIN(JOINING_BYTES_MAX, scale / 16);
+    volume->merge_bytes = MIN(MERGE_BYTES_MAX, scale / 16);
     struct demand demand = find_demand(volume, backup, folder);
     volume->wants_snapshot = demand.tail > scale / TAIL_DIVISOR;
     thinning->target = saturating_sub(capacity, demand.reserve);

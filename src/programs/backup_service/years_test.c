@@ -6,8 +6,8 @@
 #include "programs/backup_service/upkeep.h"
 
 #include "backup/gzip/database.h"
-#include "backup/joining.h"
 #include "backup/ledger.h"
+#include "backup/merge.h"
 #include "sim/env/sim.h"
 
 #include "unit.h"
@@ -153,7 +153,7 @@ static bool is_cheap(size_t at)
         replayed += world.files[i].size;
     }
     return replayed < world.files[at].size &&
-           10 * replayed + JOINING_BYTES_MAX + 3 * world.backup.database_bytes < capacity();
+           10 * replayed + MERGE_BYTES_MAX + 3 * world.backup.database_bytes < capacity();
 }
 
 static bool any_from(size_t first, bool (*is)(size_t at))
@@ -190,7 +190,7 @@ static void check_deletion(size_t at)
     if (is_orphan) {
         return;
     }
-    expect(world.used + 8 * world.database + 3 * world.backup.database_bytes + JOINING_BYTES_MAX >
+    expect(world.used + 8 * world.database + 3 * world.backup.database_bytes + MERGE_BYTES_MAX >
                capacity(),
            "only lack of space deletes early");
     if (world.truths[at].is_daily) {
@@ -270,8 +270,8 @@ enum err scan_nothing(struct backup_database *database, enum backend_bucket name
                       backup_item_fn *fn, void *ctx, struct errbuf *why)
     REPLACES(backup_database_scan);
 void close_nothing(struct backup_database *database) REPLACES(backup_database_close);
-bool merge_nothing(struct backup_folder *folder, int64_t joined, const char *pinned,
-                   uint64_t bytes_max, struct joining *out) REPLACES(joining_choose);
+bool merge_nothing(struct backup_folder *folder, int64_t merged_revision, const char *pinned,
+                   uint64_t bytes_max, struct merge *out) REPLACES(merge_choose);
 
 static size_t find_file(const char *path)
 {
@@ -348,8 +348,8 @@ void close_nothing(struct backup_database *database)
 {
 }
 
-bool merge_nothing(struct backup_folder *folder, int64_t joined, const char *pinned,
-                   uint64_t bytes_max, struct joining *out)
+bool merge_nothing(struct backup_folder *folder, int64_t merged_revision, const char *pinned,
+                   uint64_t bytes_max, struct merge *out)
 {
     return false;
 }
@@ -386,7 +386,7 @@ static void start(void)
                                    .options = world.options,
                                    .poll_ns = NS_PER_SEC,
                                    .on_event = ignore_event,
-                                   .keeper = env_executor_new(world.env, "upkeep", 1),
+                                   .upkeep_executor = env_executor_new(world.env, "upkeep", 1),
                                    .database_bytes = previous.database_bytes};
     if (previous.options.max_size == world.options.max_size) {
         world.backup.status.space = previous.status.space;
@@ -398,7 +398,7 @@ static void start(void)
 static void stop(void)
 {
     if (world.upkeep != NULL) {
-        executor_close(&world.backup.keeper);
+        executor_close(&world.backup.upkeep_executor);
         upkeep_free(&world.upkeep);
         backup__set_trouble(&world.backup, TROUBLE_VOLUME, NULL);
     }

@@ -352,7 +352,8 @@ static FALLIBLE find_chain(struct restore_point *point, struct errbuf *why)
 {
     TRY(backup_chain_to(&point->folder, point->revision, &point->chain, why));
     if (point->ms != 0) {
-        backup_chain_prefer_before(&point->folder, point->revision, point->ms, &point->chain);
+        backup_chain_avoid_later_snapshot(&point->folder, point->revision, point->ms,
+                                          &point->chain);
     }
     return ERR_OK;
 }
@@ -383,7 +384,7 @@ static FALLIBLE check_nothing_newer(struct ctl *ctl, struct restore_point *point
 static bool lacks_users(const struct restore_point *point, struct changefile_point lost)
 {
     return point->request->needs_users &&
-           backup_chain_skips(&point->chain, point->revision, point->ms, lost);
+           backup_chain_skips_snapshot(&point->chain, point->revision, point->ms, lost);
 }
 
 static FALLIBLE resolve(struct ctl *ctl, const struct restore_point_request *request,

@@ -18,7 +18,8 @@
 #define MINUTE 60.0
 #define HOUR 3600.0
 #define DAY 86400.0
-#define PAST_SECONDS (15 * MINUTE)
+/* How far back the rules look for events that have ended. */
+#define PAST_WINDOW_SECONDS (15 * MINUTE)
 
 #define STARTED "grpc_server_started_total"
 #define HANDLED "grpc_server_handled_total"

@@ -54,7 +54,8 @@ static bool has_later_ca(const struct evaluation *e, const struct member_sample 
     return false;
 }
 
-/* Returns true if it is too early to renew a certificate, however soon it expires. */
+/* Returns true if more than RENEWAL_OVERDUE_FRACTION of the certificate's lifetime is left. A short-lived certificate
+ * always expires soon, and is reported only once its renewal is overdue. */
 static bool is_too_early_to_renew(const struct evaluation *e, const struct member_sample *member,
                                   const struct series *expiry)
 {
@@ -63,9 +64,11 @@ static bool is_too_early_to_renew(const struct evaluation *e, const struct membe
     return lifetime > 0 && expiry->value - e->now->wall > RENEWAL_OVERDUE_FRACTION * lifetime;
 }
 
-/* Reports the certificate in the member's metrics that expires first, unless it is too early to renew it.
- * `wants_superseded` selects only the CAs that have a later one in their file, and otherwise all the rest. Returns
- * the earliest expiry in the selection, or INFINITY. */
+/* Checks one of two groups of the certificates in the member's metrics. With `wants_superseded`, the group is the
+ * superseded CAs, whose file also has a later CA; without it, all other certificates.
+ *
+ * Of those that are due for renewal, the one that expires first goes to check_expiry(). Returns the earliest expiry
+ * in the whole group, or INFINITY if the group is empty. */
 static double check_exported_certificates(struct evaluation *e, const struct member_sample *member,
                                           bool wants_superseded)
 {
@@ -106,21 +109,24 @@ static void check_certificates(struct evaluation *e, const struct member_sample 
 {
     double in_use_expiry = check_exported_certificates(e, member, false);
     double superseded_expiry = check_exported_certificates(e, member, true);
-    double presented = (double)member->certificate_expiry;
-    /* With --auto-tls, an expiry affects only the clients that were given the certificate as their CA. */
+    double presented_expiry = (double)member->certificate_expiry;
+    /* Ignore the expiry of a certificate from --auto-tls if this program skips verification. It affects only the
+     * clients that were given that certificate as their CA. */
     bool is_harmless = false;
     EXPOSITION_FOR_EACH (member->metrics, GENERATED_METRIC, generated) {
-        is_harmless = is_harmless || (generated->value == presented && e->now->skips_verification);
+        is_harmless =
+            is_harmless || (generated->value == presented_expiry && e->now->skips_verification);
     }
     /* Report the presented chain only if the exported certificates do not already account for its expiry. */
-    if (presented != 0 && presented < in_use_expiry && presented != superseded_expiry &&
-        !is_harmless) {
-        check_expiry(e, member, presented,
+    if (presented_expiry != 0 && presented_expiry < in_use_expiry &&
+        presented_expiry != superseded_expiry && !is_harmless) {
+        check_expiry(e, member, presented_expiry,
                      e->now->skips_verification ? "that affects only clients that verify it" : "",
                      "the certificate chain of its client URL", "");
     }
+    /* Note that the check is incomplete if the member uses TLS, but exports no certificate in use. */
     if (isinf(in_use_expiry) && isnan(member_metric(member, GENERATED_METRIC)) &&
-        (presented != 0 || has_tls_peers(member))) {
+        (presented_expiry != 0 || has_tls_peers(member))) {
         rule_skip(e, member, "its peer certificates and trusted CAs are not exported");
     }
 }
@@ -147,8 +153,9 @@ void rule_certificate_expiry(struct evaluation *e)
     }
 }
 
-/* Reports a certificate without a needed key usage. Only peers are known to verify it; if this program does, its own
- * connection fails with that error. */
+/* Reports a certificate that lacks a needed extended key usage. That is a warning only for a peer certificate of a
+ * member with peers, because only peers are known to verify the usage. If this program verifies it as a client, its
+ * own connection fails with that error. */
 void rule_certificate_usage(struct evaluation *e, const struct member_sample *member)
 {
     bool has_peers = e->now->count > 1 || member_metric(member, "etcd_network_known_peers") > 1;
@@ -487,8 +494,8 @@ void rule_force_new_cluster(struct evaluation *e)
     }
 }
 
-/* Returns the newest completed result of the member's check that its --join credentials would let it rejoin; or else
- * a pending one, or NULL. */
+/* A member checks by itself whether its --join credentials would let it rejoin. Returns the newest completed result
+ * of that check in any sample, or else a pending one, or NULL. */
 static const Etcdcpb__RejoinCheck *rejoin_check_of(const struct evaluation *e,
                                                    const struct member_sample *member)
 {

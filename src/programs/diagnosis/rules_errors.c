@@ -21,7 +21,7 @@
 /* The minimum count of a failure for rule_client_errors(). */
 #define REPETITIONS 3
 /* A client that retries with a back-off may fail only outside the sample. */
-#define RECENT_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
+#define RECENT_AGE_NS ((uint64_t)PAST_WINDOW_SECONDS * NS_PER_SEC)
 /* A watcher may start at the next revision, or a little later. */
 #define AHEAD_REVISIONS 10
 

@@ -17,7 +17,7 @@
 /* A logged failure stays a warning for this long even without repetition: some, such as a reload's, are logged once. */
 #define RECENT_AGE_NS (300 * NS_PER_SEC)
 /* Older warnings are information, up to this age. */
-#define PAST_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
+#define PAST_AGE_NS ((uint64_t)PAST_WINDOW_SECONDS * NS_PER_SEC)
 
 /* The command filters by text, because the journal gives all of standard error one priority. Without -r, older
  * releases search only the last 50 lines. */

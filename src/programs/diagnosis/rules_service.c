@@ -5,15 +5,16 @@
 #include "programs/diagnosis/rules.h"
 
 /* This many restarts are a crash loop. A rolling restart causes one, and its rollback another. */
-#define RESTARTS 3
+#define CRASH_LOOP_RESTARTS 3
 /* A member that has run for this long has left its crash loop. */
 #define STABLE_SECONDS (5 * MINUTE)
 /* The start time and the Date header each have whole seconds. */
 #define UPTIME_ERROR_SECONDS 2
 /* A test request is slow above this. It takes three round trips at most, so 300 ms across regions. */
 #define SLOW_TEST_NS (500 * NS_PER_MS)
-/* Requests time out after about this long. */
-#define OUTAGE_SECONDS 5.0
+/* Test reads that fail on all voters for this long are an outage: requests time out after about this long. In
+ * contrast, outage_seconds() of rules.h scales with the election timeout. */
+#define READ_OUTAGE_SECONDS 5.0
 
 /* ---- the members' own account ---------------------------------------------------------------- */
 
@@ -48,8 +49,8 @@ void rule_restarts(struct evaluation *e)
             const Etcdcpb__PeerLink *link = evidence_link(member_evidence(witness), member->id);
             count = link != NULL && link->restarts > count ? link->restarts : count;
         }
-        if (uptime > (e->now->is_thorough ? PAST_SECONDS : STABLE_SECONDS) ||
-            (count < RESTARTS && (sampled == 0 || !e->now->is_thorough))) {
+        if (uptime > (e->now->is_thorough ? PAST_WINDOW_SECONDS : STABLE_SECONDS) ||
+            (count < CRASH_LOOP_RESTARTS && (sampled == 0 || !e->now->is_thorough))) {
             continue;
         }
         (uptime > STABLE_SECONDS ? rule_report_past : rule_report)(
@@ -173,15 +174,16 @@ static bool fails_everywhere(const struct sample *sample, const struct member_sa
     return true;
 }
 
-/* Reports test requests that fail, or of which at least two and a third are slow. Returns true after a finding. */
-static bool check_test(struct evaluation *e, const struct member_sample *member,
-                       enum health_test test)
+/* Reports a test if any of its requests failed, or if the slow ones number at least two and make up at least one
+ * third of all. Returns true if it has reported a finding. */
+static bool report_test_problem(struct evaluation *e, const struct member_sample *member,
+                                enum health_test test)
 {
     const char *what = test == HEALTH_TEST_READ ? "linearizable reads" : "lease requests";
     struct test_counts test_counts = count_outcomes(e, member, test);
     size_t sent = test_counts.passed + test_counts.failed;
     if (test_counts.failed > 0) {
-        bool is_outage = sample_lasted(e, fails_everywhere, NULL) >= OUTAGE_SECONDS;
+        bool is_outage = sample_lasted(e, fails_everywhere, NULL) >= READ_OUTAGE_SECONDS;
         e->is_provisional = e->is_provisional || (!is_outage && fails_everywhere(e->now, NULL));
         rule_report_symptom(e, is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
                             arena_printf(e->arena, "%s fail", what),
@@ -219,8 +221,8 @@ void rule_test_requests(struct evaluation *e)
     }
     FOR_EACH_MEMBER (e->now, member) {
         has_voter = has_voter || (member_is_running(member) && member_is_voter(member));
-        if (!member_has_leader(member) || check_test(e, member, HEALTH_TEST_READ) ||
-            check_test(e, member, HEALTH_TEST_LEASE)) {
+        if (!member_has_leader(member) || report_test_problem(e, member, HEALTH_TEST_READ) ||
+            report_test_problem(e, member, HEALTH_TEST_LEASE)) {
             continue;
         }
         if (count_outcomes(e, member, HEALTH_TEST_READ).passed +

@@ -335,7 +335,7 @@ static bool check_undated_stalls(struct evaluation *e, const struct member_sampl
     if (!e->now->is_thorough || !(stalls > 0 && uptime > 0)) {
         return false;
     }
-    bool is_frequent = stalls >= 2 && stalls >= 2 * uptime / PAST_SECONDS;
+    bool is_frequent = stalls >= 2 && stalls >= 2 * uptime / PAST_WINDOW_SECONDS;
     rule_report_past(
         e, is_frequent ? SEVERITY_WARNING : SEVERITY_INFO, member, "the disk has stalled",
         arena_printf(e->arena, "%.0f of its WAL fsyncs took over 1 s since it started %s ago",

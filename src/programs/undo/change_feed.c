@@ -328,7 +328,7 @@ static uint64_t silence_limit_ns(const struct change_feed *feed)
     return feed->responses > 0 ? QUIET_NS : feed->history_read_ns;
 }
 
-static bool check_for_read_limit(struct change_feed *feed);
+static bool defer_for_limit_check(struct change_feed *feed);
 
 static void feed_on_limit_check(void *ctx, const struct client_result *result, void *reply)
 {
@@ -341,15 +341,16 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
         feed->probe.active_at = feed->main.active_at;
     } else if (result->status == GRPC_UNIMPLEMENTED) {
         feed->unimplemented_checks++;
-        (void)check_for_read_limit(feed);
+        (void)defer_for_limit_check(feed);
     } else if (!feed->is_over) {
         end_feed(feed, result->error);
     }
 }
 
-/* Returns true if a read rate limit may explain the silence, and then starts a limit check unless one is in flight.
- * Returns false once LIMIT_CHECKS checks were unimplemented, or one if another check has reached etcd.c. */
-static bool check_for_read_limit(struct change_feed *feed)
+/* Returns true if the caller must not act on silence yet, because a read rate limit may explain it, and then starts a
+ * limit check unless one is in flight. Returns false once enough checks have failed as unimplemented: LIMIT_CHECKS
+ * of them, or a single one if another check has reached etcd.c, which shows that the members are mixed. */
+static bool defer_for_limit_check(struct change_feed *feed)
 {
     const struct undo_store *store = feed->options.store;
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
@@ -375,7 +376,14 @@ static void end_by_silence(struct change_feed *feed)
     end_feed(feed, NULL);
 }
 
-/* Acts on the time since the main watch was last active, as the table at the top describes. */
+/* Acts on the time since the main watch was last active. UNKNOWN starts the probe, and goes to PROXY_WIDE if that
+ * stays silent too. DIRECT keeps waiting. In the other modes, the first matching row applies after silence_limit_ns():
+ *
+ *     mode           condition                                    action
+ *     either PROXY   this watch has had events                    confirm with a new watch
+ *     PROXY_WIDE                                                  go to PROXY_NARROW
+ *     PROXY_NARROW   after a full response, or `may_be_limited`   a new watch; fail at SILENT_WATCHES_MAX
+ *     the rest       `known_change` was seen, limit checks done   end_by_silence() */
 static void handle_silence(struct change_feed *feed, mono_ns now)
 {
     uint64_t silence = now - feed->main.active_at;
@@ -383,7 +391,7 @@ static void handle_silence(struct change_feed *feed, mono_ns now)
         if (feed->probe.watcher == NULL && silence > PROBE_NS) {
             start_probe(feed);
         } else if (feed->probe.is_created && now > feed->probe.active_at + PROBE_NS &&
-                   !check_for_read_limit(feed)) {
+                   !defer_for_limit_check(feed)) {
             feed->mode = MODE_PROXY_WIDE;
             restart_soon(feed);
         }
@@ -401,7 +409,7 @@ static void handle_silence(struct change_feed *feed, mono_ns now)
                 end_feed(feed, "the gRPC proxy may have sent only a part of the history: connect "
                                "to a member instead");
             }
-        } else if (feed->seen >= feed->known_change && !check_for_read_limit(feed)) {
+        } else if (feed->seen >= feed->known_change && !defer_for_limit_check(feed)) {
             end_by_silence(feed);
         }
     }
@@ -422,7 +430,7 @@ static void tick(struct change_feed *feed)
     }
     if (!feed->is_over && timeout_ns > 0 &&
         now > feed->main.active_at + timeout_ns + FULL_WAIT_FACTOR * feed->history_read_ns &&
-        !check_for_read_limit(feed)) {
+        !defer_for_limit_check(feed)) {
         end_feed(feed, "context deadline exceeded");
     }
     if (feed->mode != MODE_UNKNOWN) {

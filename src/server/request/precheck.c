@@ -47,21 +47,24 @@ static struct txn_traits traits_of(const Etcdserverpb__TxnRequest *txn)
     return traits;
 }
 
-/* Returns true if the Txn needs no dry run (held.c), because nothing in it could be refused here and yet be applied
- * by upstream etcd. */
-static bool txn_passes(const struct machine *machine, const Etcdserverpb__TxnRequest *txn)
+/* Returns true if the Txn can be proposed without a dry run (held.c). A dry run is needed if the Txn might fail on
+ * etcd.c, while some release of upstream etcd would apply it. */
+static bool txn_needs_no_dry_run(const struct machine *machine, const Etcdserverpb__TxnRequest *txn)
 {
     struct txn_traits traits = traits_of(txn);
-    /* Under these dialects, applying the entry does not check the revisions of Ranges, or the NOSPACE alarm for
-     * nested Puts. Always require the dry run then, because a member that lags may not know of a compaction or an
-     * alarm. */
+    /* A dialect is a set of flags that make applying behave like an upstream release. Under UNCHECKED_READS, applying
+     * does not check the revisions of Ranges; under FREE_NESTING, it ignores the NOSPACE alarm for nested Puts. The
+     * check before the proposal is then the only one. Require the dry run, because the tests below use this member's
+     * state, which may lag behind a compaction or an alarm. */
     dialect_flags dialect = machine->dialects.own;
     if ((traits.revision_min != INT64_MAX && (dialect & DIALECT_UNCHECKED_READS) != 0) ||
         (traits.is_nested && (dialect & DIALECT_FREE_NESTING) != 0)) {
         return false;
     }
-    /* The Txn passes if all its revisions exist, no open-ended delete can remove a key whose value or lease a Put
-     * keeps, and no alarm could refuse a nested operation. */
+    /* No dry run is needed if all of these hold:
+     *  - No Range names a compacted or a future revision.
+     *  - No open-ended delete can remove the key of a Put with ignore_value or ignore_lease.
+     *  - No alarm is active that could refuse a nested operation. */
     return traits.revision_min >= mvcc_compact_revision(machine->mvcc) &&
            traits.revision_max <= mvcc_revision(machine->mvcc) &&
            !(traits.has_open_ended_delete && traits.keeps_value_or_lease) &&
@@ -112,7 +115,7 @@ bool precheck_passes(struct machine *machine, const struct identity *who, enum r
 {
     return (PLANTED(rights_once) || permit_passes_quick_check(machine, who, kind, message)) &&
            has_valid_strings(machine->auth, who, kind, message) &&
-           (kind == REQUEST_TXN ? txn_passes(machine, message)
+           (kind == REQUEST_TXN ? txn_needs_no_dry_run(machine, message)
                                 : validate_auth_change(kind, message) == STATUS_OK);
 }
 
@@ -130,12 +133,14 @@ bool precheck_needs_dialect(dialect_flags dialect, const struct identity *who,
                             enum request_kind kind, const void *message)
 {
     const struct request_type *type = request_type(kind);
-    /* A Txn without a user or nesting could differ only by DIALECT_UNCHECKED_READS, which no member assumes for an
-     * entry that states no dialect. So it need not state the native one. */
+    /* A Txn without a user must state its dialect, unless that is the native one and the Txn is not nested. Only
+     * DIALECT_UNCHECKED_READS could change the result of such a Txn, and no member assumes that flag for an entry
+     * that states no dialect. */
     if (kind == REQUEST_TXN && who->user.len == 0) {
         return dialect != DIALECT_NATIVE || traits_of(message).is_nested;
     }
-    /* Dialects also differ in the permission checks on keys, in changes of users and roles, and in logins. */
+    /* Any other entry must state it if dialects may differ on it: a user's request that needs permissions on keys, a
+     * change of users or roles (RIGHT_ADMIN_TWICE), or a login. */
     return (type->needs != NULL && who->user.len > 0) || type->right == RIGHT_ADMIN_TWICE ||
            kind == REQUEST_AUTHENTICATE;
 }

@@ -41,7 +41,7 @@ bool read_attempts_match(const struct read_attempts *attempts, struct slice cont
     return false;
 }
 
-void server__retry_read_index(struct server *server)
+void server__resend_read_index_on_timeout(struct server *server)
 {
     struct read_attempts *attempts = &server->requests->read_attempts;
     if (!list_empty(&server->requests->in_state[REQUEST_AWAITS_READ_INDEX]) &&
@@ -56,7 +56,7 @@ void server__retry_read_index(struct server *server)
 
 /* Repeats the request, because the former leader will not respond. Compatibility: upstream etcd fails these reads
  * with "leader changed", but the read index of any leader is valid for them. */
-void server__resend_read_index(struct server *server)
+void server__resend_read_index_to_new_leader(struct server *server)
 {
     if (!list_empty(&server->requests->in_state[REQUEST_AWAITS_READ_INDEX])) {
         server_metrics_read_index(server->metrics, SERVER_READ_FAILED);
@@ -83,6 +83,7 @@ void server__begin_reads(struct server *server)
 void server__on_read_index(void *ctx, raft_index index, struct slice context)
 {
     struct server *server = ctx;
+    /* The timekeeper and the lease task request read indexes of their own, and take those responses here. */
     if (server->requests->hooks.consume_read_index(server, index, context)) {
         return;
     }
@@ -95,7 +96,9 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
                  log_u64("received-request-id", context.len == 8 ? get_be64(context.data) : 0));
         return;
     }
-    /* An index below this member's commit index at the time of the request is not used, and the reads keep waiting. */
+    /* Ignore an index below this member's commit index at the time of the request; the reads keep waiting. A leader
+     * returns one if its history has diverged from this member's, or if it is an upstream leader that is the only
+     * voter and has not committed an entry yet (divergence_rejects_read_index()). */
     if (server->requests->hooks.rejects_read_index(server, raft_leader(node_raft(server->node)),
                                                    index, server->requests->read_attempts.commit)) {
         return;

@@ -79,9 +79,9 @@ void server__request_read_index(struct server *server, struct read_attempts *att
 /* Returns true if `context` is that of one of the attempts. */
 bool read_attempts_match(const struct read_attempts *attempts, struct slice context);
 /* Call it when a new leader is known. */
-void server__resend_read_index(struct server *server);
+void server__resend_read_index_to_new_leader(struct server *server);
 /* Repeats the request if there has been no response for SERVER_READ_RETRY_NS. */
-void server__retry_read_index(struct server *server);
+void server__resend_read_index_on_timeout(struct server *server);
 void server__on_read_index(void *ctx, raft_index index, struct slice context); /* node_hooks */
 
 /* timeout.c */

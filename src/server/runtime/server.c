@@ -73,7 +73,7 @@ static void on_tick(struct timer *timer)
     struct server *server = CONTAINER_OF(timer, struct runtime, tick)->server;
     server__time_out(server);
     server__abort_slow_sources(server);
-    server__retry_read_index(server);
+    server__resend_read_index_on_timeout(server);
     background_tick(server);
     timer_start(server->loop, timer, node_next_tick(server->node));
 }
@@ -94,7 +94,7 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
     server->is_leader = state->state == RAFT_LEADER;
     server_metrics_leader_changed(server->metrics, state->lead != RAFT_NONE, server->is_leader);
     if (state->lead != RAFT_NONE) {
-        server__resend_read_index(server);
+        server__resend_read_index_to_new_leader(server);
     }
     background_leader_changed(server);
 }

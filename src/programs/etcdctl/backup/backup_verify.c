@@ -1,12 +1,13 @@
 /* `etcdctl backup verify`: checks that every timeline can be restored, and that it holds what the cluster had.
  *
- * Whether a restore succeeds is decided by the restore itself (backup_trial.h). The steps here find what a restore
- * cannot notice:
+ * Whether a restore succeeds is decided by "trial restores", which run the real restore code (backup_trial.h). The
+ * steps here find what those cannot notice, partly with a temporary database of their own, "the copy":
  *
  *   1. Every file is read: digests of snapshots, gzip checksums, revisions that match the names.
  *   2. No revisions are missing, between snapshots or after the last one.
  *   3. The first snapshot is copied, and the changes after it are replayed. Wherever the backup has a HashKV of the
- *      cluster, the copy must have the same.
+ *      cluster, the copy must have the same. So that change files are read only once, step 1 already builds the
+ *      copy for the first span with changes.
  *   4. The newest snapshot, which a restore really uses, leads to the same state as that copy.
  *   5. Releases without timelines could splice two histories, so their files get further checks (backup_splice.h).
  *
@@ -236,7 +237,7 @@ static void on_file_progress(void *ctx, uint64_t done, uint64_t)
     show_progress(v, MIN(v->done + done, v->total), v->total);
 }
 
-/* Runs step 1 on the records that a restore reads. A NULL record marks the end of a file. */
+/* Runs step 1 on the records that build_copy() replays. A NULL record marks the end of a file. */
 static enum err on_replayed_record(void *ctx, const struct backup_file *file,
                                    const struct changefile_record *record)
 {
@@ -250,29 +251,30 @@ static enum err on_replayed_record(void *ctx, const struct backup_file *file,
     return is_right ? ERR_OK : ERR_CORRUPT;
 }
 
-static void on_restore_progress(void *ctx, uint64_t done, uint64_t total)
+static void on_copy_progress(void *ctx, uint64_t done, uint64_t total)
 {
     struct verification *v = ctx;
     v->progress.unit = NULL;
     show_progress(v, done, total);
 }
 
-/* Restores the span into v->database. With `checks_files`, it also runs step 1 on the change files that it reads. */
-static FALLIBLE restore_span(struct verification *v, const struct backup_span *span,
-                             bool checks_files, struct errbuf *why)
+/* Builds the copy of the span in v->database. With `checks_files`, it also runs step 1 on the change files that it
+ * reads. */
+static FALLIBLE build_copy(struct verification *v, const struct backup_span *span,
+                           bool checks_files, struct errbuf *why)
 {
     struct backup_chain chain;
     struct backup_findings findings = {0};
     const struct snapshot_copy copy = {.disk = v->folder.disk,
                                        .source = backup_folder_path(&v->folder, span->first),
                                        .target = v->database,
-                                       .progress = on_restore_progress,
+                                       .progress = on_copy_progress,
                                        .ctx = v};
     const struct backup_replay replay = {.folder = &v->folder,
                                          .chain = &chain,
                                          .revision = span->last,
                                          .database = v->database,
-                                         .progress = on_restore_progress,
+                                         .progress = on_copy_progress,
                                          .record = checks_files ? on_replayed_record : NULL,
                                          .ctx = v};
     TRY(snapshot_file_copy(&copy, why));
@@ -284,7 +286,7 @@ static FALLIBLE restore_span(struct verification *v, const struct backup_span *s
     return err;
 }
 
-/* Returns true if a restore of the span must read the file: no other one has its changes. */
+/* Returns true if build_copy() for the span must read the file: no other one has its changes. */
 static bool is_needed_by(const struct backup_span *span, const struct backup_file *file,
                          bool is_overlapping)
 {
@@ -324,10 +326,14 @@ static void check_file_subset(struct verification *v, const struct backup_span *
     }
 }
 
-/* Step 1. The first span with changes is restored here, which checks its files on the way and leaves the copy for
- * step 3. All other files are checked before that, because a concurrent merge may delete them, which only a restore
- * can recover from. If the restore fails, its files are checked one by one to name a corrupt one; step 3 reports any
- * other cause. */
+/* Step 1, which also builds the copy for step 3:
+ *
+ *   a. Choose the first span with changes, or else the last span.
+ *   b. Check the files that its copy does not need. They come first, because a running service may merge and delete
+ *      files meanwhile, and only the replay in c can continue from the merged file.
+ *   c. Build the copy, which checks the remaining files as it reads them.
+ *   d. If b found a problem or c failed, check those remaining files one by one, to name a corrupt one. Step 3
+ *      reports any other cause of the failure. */
 static void check_files(struct verification *v)
 {
     struct backup_span span = {.last = -1};
@@ -342,7 +348,7 @@ static void check_files(struct verification *v)
     check_overlapping_files_agree(v);
     progress_end(&v->progress);
     if (v->problem_count == problems_before && span.first != NULL &&
-        restore_span(v, &span, true, NULL) == ERR_OK) {
+        build_copy(v, &span, true, NULL) == ERR_OK) {
         v->copy_snapshot = span.first;
     } else {
         check_file_subset(v, &span, true);
@@ -396,7 +402,7 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
     return ERR_OK;
 }
 
-/* Checks that a server could start with the copy. */
+/* Checks that a server could start with the copy. The message calls the copy a trial restore. */
 static FALLIBLE check_server_can_open(struct verification *v, struct errbuf *why)
 {
     struct backend_options options = {.env = v->ctl->env, .path = v->database, .no_sync = true};
@@ -475,7 +481,7 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
     v->confirmed_revision = first;
     bool is_copied = v->copy_snapshot == span->first;
     v->copy_snapshot = NULL;
-    TRY(is_copied ? ERR_OK : restore_span(v, span, false, why));
+    TRY(is_copied ? ERR_OK : build_copy(v, span, false, why));
     for (size_t i = 0; i < v->hash_count; i++) {
         const struct changefile_hash *hash = &v->hashes[i];
         /* Files may overlap. */
@@ -507,7 +513,7 @@ static bool is_gap_pending(struct verification *v, const struct backup_span *spa
         return false;
     }
     const char *path = backup_folder_path(&v->folder, next.first);
-    return backup_snapshot_read_notes(v->folder.disk, path).gap_after == 0;
+    return backup_snapshot_read_label_notes(v->folder.disk, path).gap_after == 0;
 }
 
 /* Step 2: reports the missing revisions between spans. */
@@ -638,7 +644,7 @@ static void run_steps(struct verification *v, bool is_newest)
     if (v->hash_count > 0) {
         qsort(v->hashes, v->hash_count, sizeof(v->hashes[0]), compare_hash_revisions);
     }
-    /* A corrupt file has been reported, and would fail every trial restore too. */
+    /* Skip steps 3 to 5 if step 1 has reported a corrupt file: building the copy would fail on it again. */
     bool is_intact = v->problem_count == problems_before;
     check_gaps(v);
     if (is_intact) {
@@ -686,7 +692,8 @@ static void check_timeline(struct verification *v, bool is_newest)
         v->unproven_warning = v->pending_gap_note = NULL;
         run_steps(v, is_newest);
     } while (v->has_file_vanished && ++tries < BACKUP_READ_TRIES && list_again(v));
-    /* Any other problem of the newest timeline would only be reported twice. */
+    /* Check that a restore without --timeline can choose one. Skip that if the newest timeline already has a problem,
+     * which the check would only report again. */
     if (is_newest && v->problem_count == problems_before && v->failures.len == 0) {
         backup_trials_check_default(&v->trials);
     }
@@ -694,6 +701,7 @@ static void check_timeline(struct verification *v, bool is_newest)
     v->file_count += v->folder.count;
     buf_append_slice(&v->ctl->out, buf_slice(&v->report));
     if (v->unproven_warning != NULL) {
+        /* Warn, and make the command fail as incomplete unless --accept-partial is given. */
         outcome_omit(v->ctl, "%s", v->unproven_warning);
     }
     if (v->pending_gap_note != NULL) {

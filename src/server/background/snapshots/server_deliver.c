@@ -8,14 +8,15 @@
  *   3. Catching up (`pin` is NULL): the Raft log after the snapshot is kept until the receiver has it, or it would
  *      need another snapshot. After a failure (`has_failed`), the delivery only remembers the count of failures.
  *
- * The database should not be ahead of its message: until the receiver has the entries in between, its WAL ends
- * before its database, which it has to record (received_index.h).
+ * The MsgSnap names a Raft index, and the pinned database has one too. The database's should not be higher: the
+ * receiver's WAL would end before its database until the entries in between arrive, and it would have to record
+ * that (received_index.h). The database's index can be higher for two reasons:
  *
- *  - The database may include entries that were applied during step 1, so the message is advanced to its index. If
- *    those entries have changed the document, both are sent as they are: under steady v2 writes a retry would be no
- *    different.
- *  - After a restart the database is briefly ahead, until Raft learns the commit index again. Then nothing is sent,
- *    and Raft retries.
+ *  - Entries were applied during step 1. advance_message() then raises the message's index to the database's. If
+ *    those entries have changed the members or the v2 store, the document is not valid at that index, and the
+ *    message keeps its lower one. Starting over would not help under steady v2 writes.
+ *  - After a restart, the database is ahead of the applied index until Raft learns the commit index again. The
+ *    delivery then fails without sending, and Raft retries.
  *
  * A corrupt page aborts the transfer and makes this member exit (backend_snapshot_end), so that a healthy one leads.
  * Any other failure may repeat as well, and each try reads the whole database. So from the second consecutive
@@ -150,6 +151,7 @@ static void advance_message(struct delivery *delivery, raft_index index)
     raft_snapshot_unref(&before);
 }
 
+/* Step 2: starts the transfer once the database is pinned and the document is encoded. */
 static void send_if_ready(struct delivery *delivery)
 {
     struct server *server = delivery->server;
@@ -157,11 +159,13 @@ static void send_if_ready(struct delivery *delivery)
         return;
     }
     raft_index index = backend_snapshot_index(delivery->tx);
+    /* Give up if the database is still ahead after a restart. This does not count towards the backoff. */
     if (index > server->machine->applied) {
         fail_delivery(delivery, 0);
         return;
     }
     advance_message(delivery, index);
+    /* Send a copy of the message with this member's status attached (peer/extensions.h). */
     struct raft_message message = delivery->message;
     struct raft_entry entries[PEER_EXTENSION_ENTRIES];
     const struct peer_extensions extensions = member_status_extensions(server, &message);
@@ -271,15 +275,19 @@ static bool track_catch_up(struct delivery *delivery, raft_index wanted)
         delivery->needs_after = peer.match;
         delivery->progressed_at = now;
     }
-    /* Installing a large database may take any time, during which the member stays connected. */
+    /* A connected member that has not acknowledged the snapshot's index is taken to be installing it. That may take
+     * any time for a large database, so the stall timeout does not apply. */
     bool is_installing = server->is_leader && peer.match < delivery->needs_after &&
                          server__reaches(delivery->server, peer.id);
     bool is_caught_up =
         (peer.match >= delivery->needs_after && peer.match >= wanted) || PLANTED(second_snapshot);
+    /* Keep the log while the member is behind, its next entry still exists, and it is installing or advancing. */
     return !is_caught_up && delivery->needs_after + 1 >= status.first_index &&
            (is_installing || now - delivery->progressed_at < CATCH_UP_STALL_NS);
 }
 
+/* Frees failed deliveries whose failures are stale, and sent ones whose receiver needs the log no more. Returns the
+ * lowest `needs_after` of the deliveries that are still in steps 1 to 3. */
 raft_index server__log_needed_after(struct server *server, raft_index wanted, bool with_replicas)
 {
     raft_index from = UINT64_MAX;

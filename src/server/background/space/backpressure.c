@@ -10,6 +10,9 @@
  * A "receipt" is the index in a heartbeat response, by which a follower reports entries that are not durable yet
  * (docs/internals/apply-ahead.md).
  *
+ * The reverse case is a WAL that is slower than applying: backpressure_limit_commits() keeps entries that the WAL
+ * lacks out of the database file. space.h has a table of the predicates on applying.
+ *
  * A member that is short of memory pauses earlier, because it cannot reject what others have accepted.
  *
  * Heartbeats, votes, read indexes and serializable reads are not affected. A linearizable read waits
@@ -43,7 +46,7 @@ bool backpressure_pauses_apply(const struct server *server)
 
 /* Returns false while another task keeps the next entry from beginning: a resynchronization, the copy of a
  * snapshot's document, the storing of a dialect, or a safety copy. An entry in progress always continues. */
-static bool may_apply(const struct server *server)
+static bool other_tasks_allow_entry(const struct server *server)
 {
     const struct server_backlog *backlog = &server->backlog;
     return server->machine->entry.is_in_progress ||
@@ -56,12 +59,12 @@ static bool may_apply(const struct server *server)
 bool backpressure_allows_entry(const struct server *server)
 {
     return server->machine->entry.is_in_progress ||
-           (may_apply(server) && !backpressure_pauses_apply(server));
+           (other_tasks_allow_entry(server) && !backpressure_pauses_apply(server));
 }
 
 bool server__is_applying(const struct server *server)
 {
-    return server->backlog.count > 0 && may_apply(server);
+    return server->backlog.count > 0 && other_tasks_allow_entry(server);
 }
 
 bool server__can_continue_entries(const struct server *server)

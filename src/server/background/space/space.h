@@ -9,13 +9,20 @@
 
 /* ---- slowing down for the database: backpressure.c ------------------------------------------- */
 
-/* Returns true while no further entry may be applied. The event that ends the pause wakes the loop itself. */
+/* Two things keep the next entry from beginning. Neither stops an entry that is partly applied.
+ *
+ *   paused   The database is congested, compaction lags, or rows are being prefetched. The event that ends the pause
+ *            wakes the loop itself.
+ *   blocked  Another task needs the state unchanged, such as a resynchronization or a safety copy.
+ *
+ *   function                        is true if
+ *   backpressure_pauses_apply()     paused
+ *   backpressure_allows_entry()     an entry is partly applied, or applying is neither paused nor blocked
+ *   server__can_continue_entries()  server->backlog has entries, and backpressure_allows_entry()
+ *   server__is_applying()           the same, but a pause is ignored */
 bool backpressure_pauses_apply(const struct server *server);
-/* Returns true if an entry may begin or continue now. */
 bool backpressure_allows_entry(const struct server *server);
-/* Returns true if an entry is partly applied, or waits to be applied. */
 bool server__is_applying(const struct server *server);
-/* Like server__is_applying(), but false while backpressure pauses applying. */
 bool server__can_continue_entries(const struct server *server);
 /* Returns true if this outgoing message is an acknowledgement that is withheld, to be sent later. */
 bool backpressure_withholds(struct server *server, const struct raft_message *message);

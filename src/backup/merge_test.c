@@ -1,4 +1,4 @@
-#include "backup/joining.h"
+#include "backup/merge.h"
 
 #include "env/posix/posix.h"
 #include "unit.h"
@@ -9,7 +9,7 @@ FILE_TIER(TIER_FULL);
 
 static const char *dir;
 static struct backup_folder folder;
-static int64_t joined;
+static int64_t merged_revision;
 
 static void put(const struct backup_file *file, struct slice bytes)
 {
@@ -54,7 +54,7 @@ static void put_changes(int64_t first, int64_t last, size_t len)
 static void begin(void)
 {
     dir = test_dir();
-    joined = 0;
+    merged_revision = 0;
 }
 
 static void open_folder(void)
@@ -62,15 +62,15 @@ static void open_folder(void)
     assert_int_equal(backup_folder_open(posix_disk(), dir, &folder, NULL), ERR_OK);
 }
 
-/* As often as there is something to join. */
-static void join_all(void)
+/* As often as there is something to merge. */
+static void merge_all(void)
 {
-    struct joining joining;
+    struct merge merge;
     struct errbuf why = {{0}};
     open_folder();
-    while (joining_choose(&folder, joined, NULL, JOINING_BYTES_MAX, &joining)) {
-        joined = joining.files[joining.count - 1]->last;
-        assert_int_equal(joining_do(&folder, &joining, &why), ERR_OK);
+    while (merge_choose(&folder, merged_revision, NULL, MERGE_BYTES_MAX, &merge)) {
+        merged_revision = merge.files[merge.count - 1]->last;
+        assert_int_equal(merge_run(&folder, &merge, &why), ERR_OK);
         backup_folder_fini(&folder);
         open_folder();
     }
@@ -108,14 +108,15 @@ TEST(joining, sixty_files_become_one)
 {
     begin();
     put_snapshot(1);
-    for (int64_t i = 2; i < 2 + 2 * JOINING_COUNT; i++) {
+    for (int64_t i = 2; i < 2 + 2 * MERGE_RECENT_FILES; i++) {
         put_changes(i, i, 100);
-        join_all();
-        assert_int_equal(folder.count, 1 + (i - 1) / JOINING_COUNT + (i - 1) % JOINING_COUNT);
+        merge_all();
+        assert_int_equal(folder.count,
+                         1 + (i - 1) / MERGE_RECENT_FILES + (i - 1) % MERGE_RECENT_FILES);
         backup_folder_fini(&folder);
     }
     open_folder();
-    check_changes(2, 1 + 2 * JOINING_COUNT);
+    check_changes(2, 1 + 2 * MERGE_RECENT_FILES);
     backup_folder_fini(&folder);
 }
 
@@ -130,7 +131,7 @@ TEST(joining, what_is_between_two_snapshots_becomes_one_file)
     put_changes(12, 20, 10); /* goes beyond the next snapshot */
     put_snapshot(15);
     put_changes(21, 30, 10);
-    join_all();
+    merge_all();
     static const int64_t lasts[] = {11, 20, 30};
     size_t found = 0;
     for (size_t i = 0; i < folder.count; i++) {
@@ -145,7 +146,7 @@ TEST(joining, what_is_between_two_snapshots_becomes_one_file)
 
 TEST(joining, neither_a_gap_nor_a_pinned_file_is_joined_over)
 {
-    struct joining joining;
+    struct merge merge;
     begin();
     put_snapshot(1);
     put_changes(2, 3, 10);
@@ -154,15 +155,15 @@ TEST(joining, neither_a_gap_nor_a_pinned_file_is_joined_over)
     put_changes(9, 10, 10);
     put_snapshot(20);
     open_folder();
-    assert_true(joining_choose(&folder, 0, NULL, JOINING_BYTES_MAX, &joining));
-    assert_int_equal(joining.count, 3);
-    assert_int_equal(joining.files[0]->after, 4);
-    const char *pinned = joining.files[0]->name;
-    assert_true(joining_choose(&folder, 0, pinned, JOINING_BYTES_MAX, &joining));
-    assert_int_equal(joining.count, 2);
-    assert_int_equal(joining.files[0]->after, 6);
-    pinned = joining.files[0]->name;
-    assert_false(joining_choose(&folder, 0, pinned, JOINING_BYTES_MAX, &joining));
+    assert_true(merge_choose(&folder, 0, NULL, MERGE_BYTES_MAX, &merge));
+    assert_int_equal(merge.count, 3);
+    assert_int_equal(merge.files[0]->after, 4);
+    const char *pinned = merge.files[0]->name;
+    assert_true(merge_choose(&folder, 0, pinned, MERGE_BYTES_MAX, &merge));
+    assert_int_equal(merge.count, 2);
+    assert_int_equal(merge.files[0]->after, 6);
+    pinned = merge.files[0]->name;
+    assert_false(merge_choose(&folder, 0, pinned, MERGE_BYTES_MAX, &merge));
     backup_folder_fini(&folder);
 }
 
@@ -170,11 +171,11 @@ TEST(joining, joined_files_do_not_become_too_large)
 {
     begin();
     put_snapshot(1);
-    put_changes(2, 2, JOINING_BYTES_MAX / 2);
-    put_changes(3, 3, JOINING_BYTES_MAX / 2);
-    put_changes(4, 4, JOINING_BYTES_MAX / 4);
+    put_changes(2, 2, MERGE_BYTES_MAX / 2);
+    put_changes(3, 3, MERGE_BYTES_MAX / 2);
+    put_changes(4, 4, MERGE_BYTES_MAX / 4);
     put_snapshot(5);
-    join_all();
+    merge_all();
     assert_int_equal(folder.count, 4);
     check_changes(2, 4);
     backup_folder_fini(&folder);
@@ -191,7 +192,7 @@ TEST(joining, files_that_are_left_beside_the_joined_one_are_found)
     open_folder();
     static const bool twice[] = {false, true, false, true, false};
     for (size_t i = 0; i < folder.count; i++) {
-        assert_int_equal(joining_is_redundant(&folder, &folder.files[i]), twice[i]);
+        assert_int_equal(merge_is_redundant(&folder, &folder.files[i]), twice[i]);
     }
     backup_folder_fini(&folder);
 }

@@ -1,4 +1,4 @@
-#include "backup/joining.h"
+#include "backup/merge.h"
 
 #include "backup/store.h"
 
@@ -61,7 +61,7 @@ static bool may_follow(const struct change_list *list, size_t first, size_t next
 
 /* Finds the first sequence of two or more files in [from, to) that can be merged. */
 static bool choose_between(const struct change_list *list, size_t from, size_t to,
-                           const char *pinned, struct joining *out)
+                           const char *pinned, struct merge *out)
 {
     for (size_t first = from; first < to; first++) {
         uint64_t size = 0;
@@ -70,15 +70,15 @@ static bool choose_between(const struct change_list *list, size_t from, size_t t
             size += list->files[end++]->size;
         }
         if (end - first >= 2) {
-            *out = (struct joining){.files = &list->files[first], .count = end - first};
+            *out = (struct merge){.files = &list->files[first], .count = end - first};
             return true;
         }
     }
     return false;
 }
 
-bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pinned,
-                    uint64_t bytes_max, struct joining *out)
+bool merge_choose(struct backup_folder *folder, int64_t merged_revision, const char *pinned,
+                  uint64_t bytes_max, struct merge *out)
 {
     struct change_list list = list_change_files(folder);
     list.bytes_max = bytes_max;
@@ -87,18 +87,18 @@ bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pi
     while (first_recent < list.count && list.periods[first_recent] < newest) {
         first_recent++;
     }
-    /* Merge the files before the newest snapshot first. Those after it wait until JOINING_COUNT new ones exist. */
+    /* Merge the files before the newest snapshot first. Those after it wait until MERGE_RECENT_FILES new ones exist. */
     if (choose_between(&list, 0, first_recent, pinned, out)) {
         return true;
     }
-    while (first_recent < list.count && list.files[first_recent]->after < joined) {
+    while (first_recent < list.count && list.files[first_recent]->after < merged_revision) {
         first_recent++;
     }
-    return list.count - first_recent >= JOINING_COUNT &&
+    return list.count - first_recent >= MERGE_RECENT_FILES &&
            choose_between(&list, first_recent, list.count, pinned, out);
 }
 
-bool joining_is_redundant(const struct backup_folder *folder, const struct backup_file *file)
+bool merge_is_redundant(const struct backup_folder *folder, const struct backup_file *file)
 {
     for (size_t i = 0; i < folder->count && !file->is_snapshot; i++) {
         const struct backup_file *other = &folder->files[i];
@@ -174,7 +174,7 @@ static FALLIBLE append_checked(struct backup_folder *folder, const struct backup
 }
 
 /* Concatenates the chosen files into the temporary file `part`. */
-static FALLIBLE write_merged(struct backup_folder *folder, const struct joining *joining,
+static FALLIBLE write_merged(struct backup_folder *folder, const struct merge *merge,
                              const char *part, struct errbuf *why)
 {
     struct file *file = NULL;
@@ -182,26 +182,26 @@ static FALLIBLE write_merged(struct backup_folder *folder, const struct joining 
     TRY(disk_open(folder->disk, part, FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &file,
                   why));
     enum err err = ERR_OK;
-    for (size_t i = 0; i < joining->count && err == ERR_OK; i++) {
-        err = append_checked(folder, joining->files[i], file, &offset, why);
+    for (size_t i = 0; i < merge->count && err == ERR_OK; i++) {
+        err = append_checked(folder, merge->files[i], file, &offset, why);
     }
     file_close(&file);
     return err;
 }
 
-FALLIBLE joining_do(struct backup_folder *folder, const struct joining *joining, struct errbuf *why)
+FALLIBLE merge_run(struct backup_folder *folder, const struct merge *merge, struct errbuf *why)
 {
-    const struct backup_file *last = joining->files[joining->count - 1];
-    const struct backup_file joined = {.timeline = last->timeline,
-                                       .after = joining->files[0]->after,
-                                       .last = last->last,
-                                       .ms = last->ms};
+    const struct backup_file *last = merge->files[merge->count - 1];
+    const struct backup_file merged_file = {.timeline = last->timeline,
+                                            .after = merge->files[0]->after,
+                                            .last = last->last,
+                                            .ms = last->ms};
     struct buf name = {0};
-    backup_file_name(&joined, &name);
+    backup_file_name(&merged_file, &name);
     const char *path = arena_printf(&folder->arena, "%s/%s", folder->path, buf_cstr(&name));
     const char *part = arena_printf(&folder->arena, "%s" BACKUP_PART, path);
     buf_fini(&name);
-    enum err err = write_merged(folder, joining, part, why);
+    enum err err = write_merged(folder, merge, part, why);
     if (err == ERR_OK) {
         err = backup_store_part(folder->disk, part, path, why);
     }
@@ -209,8 +209,8 @@ FALLIBLE joining_do(struct backup_folder *folder, const struct joining *joining,
         (void)!disk_unlink(folder->disk, part, NULL);
         return err;
     }
-    for (size_t i = 0; i < joining->count; i++) {
-        TRY(disk_unlink(folder->disk, backup_folder_path(folder, joining->files[i]), why));
+    for (size_t i = 0; i < merge->count; i++) {
+        TRY(disk_unlink(folder->disk, backup_folder_path(folder, merge->files[i]), why));
     }
     return ERR_OK;
 }

@@ -5,31 +5,31 @@
  * pass deletes them.
  *
  * Threads: one at a time; blocks. */
-#ifndef BACKUP_JOINING_H
-#define BACKUP_JOINING_H
+#ifndef BACKUP_MERGE_H
+#define BACKUP_MERGE_H
 
 #include "backup/folder.h"
 
 /* The newest files are merged when there are this many: one minute's worth with the default --flush-interval. */
-#define JOINING_COUNT 60
+#define MERGE_RECENT_FILES 60
 /* The maximum size of a merged file. Once a snapshot exists, all files before it are merged up to this size. */
-#define JOINING_BYTES_MAX ((uint64_t)64 << 20)
+#define MERGE_BYTES_MAX ((uint64_t)64 << 20)
 
 /* Consecutive change files to merge. The array is in folder->arena. */
-struct joining {
+struct merge {
     const struct backup_file **files;
     size_t count;
 };
 
 /* Chooses files to merge, of at most `bytes_max` in total, or returns false. After the newest snapshot, files up to
- * revision `joined` are skipped, because they are already merged. The file named `pinned` (may be NULL) is excluded. */
-bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pinned,
-                    uint64_t bytes_max, struct joining *out);
-/* Returns ERR_CORRUPT and sets folder->unreadable if one of the files is corrupt; nothing is changed then. */
-FALLIBLE joining_do(struct backup_folder *folder, const struct joining *joining,
-                    struct errbuf *why);
+ * `merged_revision` are skipped, because they are already merged. The file named `pinned` (may be NULL) is excluded. */
+bool merge_choose(struct backup_folder *folder, int64_t merged_revision, const char *pinned,
+                  uint64_t bytes_max, struct merge *out);
+/* Writes the merged file, and deletes its parts. Returns ERR_CORRUPT and sets folder->unreadable if one of them is
+ * corrupt; nothing is changed then. */
+FALLIBLE merge_run(struct backup_folder *folder, const struct merge *merge, struct errbuf *why);
 
 /* Returns true if another change file contains all revisions of `file`. Always false for a snapshot. */
-bool joining_is_redundant(const struct backup_folder *folder, const struct backup_file *file);
+bool merge_is_redundant(const struct backup_folder *folder, const struct backup_file *file);
 
 #endif
