@@ -104,7 +104,7 @@ static void check_changes(int64_t first, int64_t last)
     assert_int_equal(next, last + 1);
 }
 
-TEST(joining, sixty_files_become_one)
+TEST(merge, sixty_files_become_one)
 {
     begin();
     put_snapshot(1);
@@ -120,7 +120,7 @@ TEST(joining, sixty_files_become_one)
     backup_folder_fini(&folder);
 }
 
-TEST(joining, what_is_between_two_snapshots_becomes_one_file)
+TEST(merge, what_is_between_two_snapshots_becomes_one_file)
 {
     begin();
     put_snapshot(1);
@@ -144,7 +144,7 @@ TEST(joining, what_is_between_two_snapshots_becomes_one_file)
     backup_folder_fini(&folder);
 }
 
-TEST(joining, neither_a_gap_nor_a_pinned_file_is_joined_over)
+TEST(merge, neither_a_gap_nor_a_pinned_file_is_joined_over)
 {
     struct merge merge;
     begin();
@@ -167,7 +167,7 @@ TEST(joining, neither_a_gap_nor_a_pinned_file_is_joined_over)
     backup_folder_fini(&folder);
 }
 
-TEST(joining, joined_files_do_not_become_too_large)
+TEST(merge, joined_files_do_not_become_too_large)
 {
     begin();
     put_snapshot(1);
@@ -181,7 +181,7 @@ TEST(joining, joined_files_do_not_become_too_large)
     backup_folder_fini(&folder);
 }
 
-TEST(joining, files_that_are_left_beside_the_joined_one_are_found)
+TEST(merge, files_that_are_left_beside_the_joined_one_are_found)
 {
     begin();
     put_snapshot(1);
