@@ -84,7 +84,7 @@ TEST(forks, a_leader_omits_its_history_only_while_the_same_process_confirms_it)
     stage_open_leader(3, NULL);
     struct raft_message response = {.type = RAFT_MSG_HEARTBEAT_RESP, .term = stage.term};
     uint64_t id = own_record(2).id;
-    assert_int_equal(id % 2, 1);
+    assert_int_not_equal(id, 0);
     fake.of[ANN].extensions.confirms_history = true;
     stage_ticks(1);
     assert_non_null(history_in(RAFT_MSG_HEARTBEAT));

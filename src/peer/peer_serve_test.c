@@ -369,6 +369,7 @@ TEST(peer_serve, a_peer_below_the_minimum_protocol_is_refused_until_it_is_replac
             send_request(w, client, "GET", "/raft/stream/message/a1", replacements[i].dial,
                          SLICE_EMPTY, &got);
             assert_int_equal(got.status, 200);
+            http_call_cancel(&got.call);
             buf_fini(&got.body);
         }
         assert_int_equal(peers_release(peers, 0xa1).family, replacements[i].family);
