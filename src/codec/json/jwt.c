@@ -300,7 +300,7 @@ FALLIBLE jwt_sign(const struct jwt_key *key, struct slice claims, struct buf *ou
     }
     struct json_writer json = json_begin_object(&text, JSON_ESCAPE_GO);
     json_put_str(&json, "alg", key->method->name);
-    json_put_str(&json, "typ", "struct json_writer *jsonT");
+    json_put_str(&json, "typ", "JWT");
     json_end(&json);
     size_t start = out->len;
     put_part(buf_slice(&text), out);

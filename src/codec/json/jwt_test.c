@@ -114,6 +114,19 @@ TEST(jwt, each_method_signs_and_its_public_key_checks)
     }
 }
 
+TEST(jwt, an_issued_token_is_the_standard_one)
+{
+    struct jwt_key *key = hmac_key("HS256", SLICE("secret"));
+    struct buf token = {0};
+    assert_int_equal(jwt_sign(key, SLICE("{}"), &token), ERR_OK);
+    /* The header is {"alg":"HS256","typ":"JWT"}. */
+    assert_string_equal(
+        buf_cstr(&token),
+        "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.e30.t-IDcSemACt8x4iTMCda8Yhe3iZaWbvV5XKSTbuAn0M");
+    buf_fini(&token);
+    jwt_key_free(&key);
+}
+
 /* A stranger who knows the public key signs with it as if it were the secret of an HMAC. */
 TEST(jwt, a_token_may_not_choose_its_method)
 {
