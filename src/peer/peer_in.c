@@ -17,7 +17,8 @@ static void redial_later(struct peer_in *in)
 {
     struct loop *loop = in->peer->peers->options.loop;
     if (!in->peer->is_retired && !in->peer->peers->is_stopped) {
-        mono_ns due = in->dialed_at + PEER_REDIAL_NS;
+        bool is_refused = in->peer->release.family == PEER_REFUSED;
+        mono_ns due = in->dialed_at + (is_refused ? PEER_REDIAL_REFUSED_NS : PEER_REDIAL_NS);
         timer_start(loop, &in->redial, MAX(due, loop_now(loop)));
     }
 }

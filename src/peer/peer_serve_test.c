@@ -303,7 +303,7 @@ TEST(peer_serve, an_old_release_exchanges_no_message_until_it_is_upgraded)
     assert_int_equal(w->hosts[1].message_count, 0);
 
     w->hosts[0].is_upstream = false;
-    peer_world_run(w, 200 * NS_PER_MS);
+    peer_world_run(w, 1200 * NS_PER_MS);
     assert_int_equal(peers_release(peers, 0xa1).family, PEER_ETCDC);
     peers_send(peers, &to_old, 1);
     peer_world_run(w, 10 * NS_PER_MS);
@@ -362,8 +362,7 @@ TEST(peer_serve, a_peer_below_the_minimum_protocol_is_refused_until_it_is_replac
 
         w->hosts[0].is_outdated = false;
         if (replacements[i].dial == nullptr) {
-            peer_world_add(w, 0, 1);
-            peer_world_run(w, 200 * NS_PER_MS);
+            peer_world_run(w, 1200 * NS_PER_MS);
         } else {
             w->hosts[0].proxy_status = 502;
             send_request(w, client, "GET", "/raft/stream/message/a1", replacements[i].dial,

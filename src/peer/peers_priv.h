@@ -21,6 +21,8 @@
 
 /* The minimum interval between attempts to open a stream. */
 #define PEER_REDIAL_NS (100 * NS_PER_MS)
+/* The same for a peer of an unsupported release, which logs each stream that this member opens and closes. */
+#define PEER_REDIAL_REFUSED_NS NS_PER_SEC
 /* Bytes of messages that one stream or the pipeline holds, plus one message; further ones are dropped.
  * This is a last resort: raft's window and peers_has_room() stop the senders long before. */
 #define PEER_QUEUE_BYTES_MAX KNOB(peer_queue_bytes, (size_t)64 * 1024 * 1024)
