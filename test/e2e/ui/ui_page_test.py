@@ -377,8 +377,10 @@ def it_appears_at_once():
 @test
 def the_binary_has_all_files_of_the_page():
     folder = os.path.join(harness.ROOT, "src/programs/ui/page")
-    with open(os.path.join(folder, "meson.build"), encoding="utf-8") as file:
-        named = re.findall(r"'([\w./-]+)'", file.read())
+    with open(os.path.join(folder, "../files.c"), encoding="utf-8") as file:
+        entries = re.findall(r'\{"([\w.-]+)", .*\n *#embed "([\w./-]+)"', file.read())
+    named = [name for name, _ in entries]
+    equal([os.path.basename(path) for _, path in entries], named)
     pages = sorted(os.path.basename(name) for name in named if name.endswith(".md"))
     equal(sorted(name for name in named if not name.endswith(".md")),
           sorted(name for name in os.listdir(folder) if name.endswith((".js", ".css", ".html"))))
