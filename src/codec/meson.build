@@ -75,7 +75,7 @@ units += [
   ['h2_fields', files('http/h2_fields_test.c'), codec_dep],
   ['h2_guard', files('http/h2_guard_test.c'), codec_dep],
   ['h2_long', files('http/h2_long_test.c'), codec_dep],
-  ['h2_answer', files('http/h2_response_test.c'), codec_dep],
+  ['h2_response', files('http/h2_response_test.c'), codec_dep],
   ['h2_shutdown', files('http/h2_shutdown_test.c'), codec_dep],
   ['http1', files('http/http1_test.c'), codec_dep],
   ['http1_reader', files('http/http1_reader_test.c'), codec_dep],

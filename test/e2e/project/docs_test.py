@@ -26,7 +26,7 @@ def read(path):
 @test
 def every_unit_test_that_the_failures_name_is_there():
     found = set()
-    for path in glob.glob(os.path.join(ROOT, "src/**/*_test.c"), recursive=True) + glob.glob(os.path.join(ROOT, "sim/*_test.c")):
+    for path in glob.glob(os.path.join(ROOT, "src/**/*_test.c"), recursive=True) + glob.glob(os.path.join(ROOT, "sim/**/*_test.c"), recursive=True):
         found |= set(re.findall(r"^(?:FULL_|LONG_)?TEST\((\w+),\s*(\w+)\)", read(path), re.M))
     named = re.findall(r"`(\w+): (\w{8,})`", table())
     missing = [f"{module}: {name}" for module, name in named if (module, name) not in found]
