@@ -346,6 +346,7 @@ static uint8_t *find_value(struct check_once *once, struct slice value)
     unsigned number = 0;
     char text[32];
     snprintf(text, sizeof(text), "%.*s", SHOWN(value));
+    /* NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion): the simulator wrote the text. */
     if (sscanf(text, "w%u-%u", &writer, &number) != 2 || writer >= WRITERS_MAX) {
         return NULL;
     }

@@ -16,6 +16,7 @@ static unsigned host_of(const struct world *world, const struct member *member)
 {
     unsigned number = 0;
     if (member->peer_urls.count != 1 ||
+        /* NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion): the simulator wrote the text. */
         sscanf(member->peer_urls.urls[0], "http://10.0.0.%u:2380", &number) != 1 || number == 0 ||
         number > world->options.hosts) {
         return MEMBERS_MAX;

@@ -16,11 +16,10 @@ static int append_fenced(const char *path, long long token, const char *text,
     if (file == NULL) {
         return fail(error, ETCD_INTERNAL, strerror(errno));
     }
-    bool is_ok = flock(fileno(file), LOCK_EX) == 0;
+    bool is_ok = flock(fileno(file), LOCK_EX) == 0 && fseek(file, 0, SEEK_SET) == 0;
     bool is_stale = false;
     char *line = NULL;
     size_t size = 0;
-    rewind(file);
     while (is_ok && getline(&line, &size, file) > 0) {
         is_stale = is_stale || strtoll(line, NULL, 10) > token;
     }

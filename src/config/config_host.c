@@ -49,6 +49,7 @@ static size_t parse_routes(struct slice text, struct route *routes)
         }
         memcpy(copy, line.data, line.len);
         copy[line.len] = 0;
+        /* NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion): the kernel wrote the text. */
         if (sscanf(copy, "%31s %x %*x %*x %*d %*d %*d %x", route->device, &route->target,
                    &route->mask) == 3) {
             count++;

@@ -242,6 +242,7 @@ TEST(logging, a_line_the_file_does_not_take_goes_to_standard_error)
     assert_int_equal(world.err.len, 0);
     char command[160];
     snprintf(command, sizeof(command), "rm -r %s", dir);
+    /* NOLINTNEXTLINE(bugprone-command-processor): the path is the test's own. */
     assert_int_equal(system(command), 0);
     fill(logging);
     assert_non_null(strstr(buf_cstr(&world.err), "\"msg\":\"part 9\""));

@@ -9,7 +9,7 @@ static struct forward_stamp *touch_origin(struct forward_order *order, raft_id o
     while (at < order->count && order->last[at].origin != origin) {
         at++;
     }
-    struct forward_stamp entry = {.origin = origin};
+    struct forward_stamp entry = {.kind = FORWARD_PROPOSED, .origin = origin};
     if (at < order->count) {
         entry = order->last[at];
     } else if (order->count < ARRAY_LEN(order->last)) {

@@ -36,9 +36,11 @@ static struct json_token lex_single_escape(struct slice text, uint32_t *rune_out
                                        ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
     uint8_t c = text.len > 1 ? text.data[1] : 0;
     *rune_out = c < 128 ? named[c] : 0;
+    if (*rune_out != 0) {
+        return (struct json_token){.len = 2};
+    }
     if (c != 'u') {
-        return *rune_out != 0 ? (struct json_token){.len = 2}
-                              : stop_at(text, 1, "in string escape code");
+        return stop_at(text, 1, "in string escape code");
     }
     for (size_t i = 2; i < 6; i++) {
         int digit = i < text.len ? hex_value(text.data[i]) : -1;
@@ -65,10 +67,13 @@ struct json_token json_lex_escape(struct slice text, uint32_t *rune_out)
 struct json_token json_lex_literal(struct slice text, const char *literal)
 {
     size_t len = 0;
-    while (literal[len] != 0 && len < text.len && text.data[len] == (uint8_t)literal[len]) {
+    while (len < text.len && literal[len] != 0 && text.data[len] == (uint8_t)literal[len]) {
         len++;
     }
-    return literal[len] == 0 ? (struct json_token){.len = len} : stop_at(text, len, nullptr);
+    if (literal[len] != 0) {
+        return stop_at(text, len, nullptr);
+    }
+    return (struct json_token){.len = len};
 }
 
 /* What a number has had last. No byte leads to START, so 0 in the table means that the byte does not fit. */
@@ -108,8 +113,10 @@ struct json_token json_lex_number(uint8_t *state, struct slice text, bool is_las
         *state = next;
     }
     const char *context = number_states[*state].context;
-    return context == nullptr && (len < text.len || is_last) ? (struct json_token){.len = len}
-                                                             : stop_at(text, len, context);
+    if (context == nullptr && (len < text.len || is_last)) {
+        return (struct json_token){.len = len};
+    }
+    return stop_at(text, len, context);
 }
 
 size_t json_number_len(struct slice text)

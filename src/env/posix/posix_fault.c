@@ -19,6 +19,7 @@ static bool find_mapped_file(uintptr_t address, char *out, size_t cap)
         uintptr_t from;
         uintptr_t end;
         const char *path = strchr(line, '/'); /* the last field; an anonymous mapping has none */
+        /* NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion): the kernel wrote the text. */
         if (path != NULL && sscanf(line, "%" SCNxPTR "-%" SCNxPTR, &from, &end) == 2 &&
             address >= from && address < end) {
             snprintf(out, cap, "%.*s", (int)strcspn(path, "\n"), path);

@@ -165,6 +165,7 @@ static void read_mappings(struct profile_names *names)
         int path_offset = 0;
         struct profile_mapping mapping = {0};
         line[strcspn(line, "\n")] = 0;
+        /* NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion): the kernel wrote the text. */
         if (sscanf(line, "%" SCNx64 "-%" SCNx64 " %7s %" SCNx64 " %*s %*s %n", &mapping.start,
                    &mapping.end, permissions, &mapping.offset, &path_offset) < 4 ||
             permissions[2] != 'x' || path_offset == 0 || line[path_offset] != '/') {
