@@ -50,9 +50,9 @@ static void install_snapshot(struct growth *g)
 }
 GROWTH_CASE(installing_a_snapshot, .prepare = leave_follower_behind, .run = install_snapshot,
             .n = 1200, .members = 3, .flags = {SHORT_LOG},
-            .tasks = {&snapshot_install_task, &snapshot_task, &preload_task, &publish_task,
-                      &guard_task, &member_status_task, &survey_task, &forks_task, &progress_task,
-                      &electorate_task, &refusals_task})
+            .tasks = {&snapshot_install_task, &snapshot_task, &retention_task, &purge_task,
+                      &preload_task, &publish_task, &guard_task, &member_status_task, &survey_task,
+                      &forks_task, &progress_task, &electorate_task, &refusals_task})
 
 static void check_consistency(struct growth *g)
 {

@@ -39,6 +39,8 @@ server_lib = static_library('server', files(
   'background/releases/versions.c',
   'background/root_user.c',
   'background/snapshots/server_deliver.c',
+  'background/snapshots/purge.c',
+  'background/snapshots/retention.c',
   'background/snapshots/snapshots.c',
   'background/snapshots/install.c',
   'background/space/backpressure.c',

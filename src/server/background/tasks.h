@@ -23,8 +23,10 @@ struct background_tasks {
     struct links *links;
     struct priorities *priorities;
     struct publisher *publisher;
+    struct purge *purge;
     struct replicas *replicas;
     struct resync *resync;
+    struct retention *retention;
     struct root_user *root_user;
     struct roster *roster;
     struct safety_copy *safety_copy;
@@ -63,8 +65,10 @@ extern const struct background_task peers_task;            /* connections.c */
 extern const struct background_task preload_task;          /* preload.c */
 extern const struct background_task priority_task;         /* priority.c */
 extern const struct background_task publish_task;          /* publishing.c */
+extern const struct background_task purge_task;            /* purge.c */
 extern const struct background_task replicas_task;         /* replicas.c */
 extern const struct background_task resync_task;           /* resync.c */
+extern const struct background_task retention_task;        /* retention.c */
 extern const struct background_task root_user_task;        /* root_user.c */
 extern const struct background_task roster_task;           /* roster.c */
 extern const struct background_task safety_copy_task;      /* safety_copy.c */

@@ -33,7 +33,7 @@ static bool process_extensions(struct server *server, struct raft_message *messa
         return false;
     }
     priority_read(server, message, &extensions);
-    snapshotter_note_stored(server, message, extensions.stored_by_all);
+    retention_note_stored(server, message, extensions.stored_by_all);
     return space_admits(server, message, &extensions);
 }
 
@@ -145,7 +145,7 @@ static void send_with_extensions(struct server *server, struct raft_message *mes
     priority_write(server, message->to, &extensions);
     space_write(server, &extensions);
     backpressure_withhold_receipt(server, message);
-    extensions.stored_by_all = snapshotter_stored_by_all(server);
+    extensions.stored_by_all = retention_stored_by_all(server);
     peer_extensions_put(&extensions, message, entries);
     peers_send(server->peers, message, 1);
     peer_extensions_release(message);

@@ -6,7 +6,7 @@
  *   snapshots   A transfer waits for those to other members. After a transfer, its replica waits for as
  *               long as it took, so one that can never catch up uses the uplink half of the time at most.
  *
- * Other background tasks have their own rules for replicas: snapshots.c for the retention of the Raft
+ * Other background tasks have their own rules for replicas: retention.c for the Raft
  * log, space.c for NOSPACE, comparison.c and corruption.c for data checks, versions.c for downgrades. */
 
 #include "server/background/tasks.h"

@@ -12,7 +12,7 @@
  *
  * A crash before step 3 leaves files that are never used. A crash between steps 3 and 4 leaves a database that the
  * next start moves into place (boot_storage.c). The files of snapshots that Raft has rejected are purged with the
- * old ones (snapshots.c).
+ * old ones (purge.c).
  *
  * This member's old database may hold writes that the received one lacks. The first matching row decides its fate.
  * "Fence" is --on-inconsistency=fence. The relation is the result of replaced_database_compare(): the received database

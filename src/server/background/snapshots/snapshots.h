@@ -1,4 +1,4 @@
-/* Raft snapshots: making them, sending them to other members, and installing theirs.
+/* Raft snapshots: taking them, sending them to other members, installing theirs, and dropping what they cover.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_BACKGROUND_SNAPSHOTS_H
@@ -78,7 +78,7 @@ FALLIBLE snapshot_install_step(struct snapshot_install *install, struct server *
 /* Frees the installation's memory and closes the received database. It is safe to call if none is in progress. */
 void snapshot_install_fini(struct snapshot_install *install);
 
-/* ---- Raft snapshots and log truncation: snapshots.c ------------------------------------------- */
+/* ---- this member's snapshots: snapshots.c ---------------------------------------------------- */
 
 void snapshotter_open(struct server *server, raft_index snapshot_index);
 /* After entries were applied: starts a snapshot when one is due. */
@@ -96,11 +96,14 @@ void snapshotter_make_room(struct snapshotter *snapshotter);
 /* True if no entry after `index` has changed the members or the v2 store. One snapshot document
  * is then valid for every index from there to the applied one. */
 bool server__is_unchanged_since(const struct server *server, raft_index index);
-/* Returns the index up to which no member needs entries in memory, or 0. The leader sends it in its heartbeats. */
-raft_index snapshotter_stored_by_all(const struct server *server);
-void snapshotter_note_stored(struct server *server, const struct raft_message *message,
-                             raft_index index);
 /* Abandons a snapshot that waits for a database commit. */
 void snapshotter_give_up(struct snapshotter *snapshotter);
+
+/* ---- the Raft log in memory: retention.c ------------------------------------------------------ */
+
+/* Returns the index up to which no member needs entries in memory, or 0. The leader sends it in its heartbeats. */
+raft_index retention_stored_by_all(const struct server *server);
+void retention_note_stored(struct server *server, const struct raft_message *message,
+                           raft_index index);
 
 #endif
