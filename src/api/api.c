@@ -102,6 +102,7 @@ struct api *api_new(const struct api_options *options)
     metrics_on_collect(options->metrics, collect, api);
     rpc_lastings_init(api);
     rpc_guards_init(api);
+    rpc_streams_init(api);
     limits_init(&api->limits, options->env, options->loop, options->server, options->metrics);
     api__passwords_init(api);
     list_init(&api->held_calls);
@@ -115,6 +116,7 @@ struct api *api_new(const struct api_options *options)
 void api_free(struct api **api)
 {
     if (*api != NULL) {
+        rpc_streams_fini(*api);
         rpc_lastings_fini(*api);
         rpc_guards_fini(*api);
         limits_fini(&(*api)->limits);

@@ -49,6 +49,12 @@ struct rpc_guards {
     struct task notify;
 };
 
+/* rpc_stream.c: the streams that have ended and have no pending request, until `free` runs. */
+struct rpc_ended_streams {
+    struct list list;
+    struct task free;
+};
+
 struct api {
     struct api_options options;
     struct server *server;
@@ -69,6 +75,7 @@ struct api {
     struct rpc_watch *watch;
     struct rpc_lastings lasting;
     struct rpc_guards guards;
+    struct rpc_ended_streams ended_streams;
     struct limits limits;
     struct web client_web;
     struct gateway_host gateway; /* of client_web */
@@ -104,6 +111,10 @@ void api__password_digest(const struct api *api, struct slice stored, const char
                           uint8_t out[32]);
 bool api__password_is_known(const struct api *api, const uint8_t digest[32]);
 void api__password_remember(struct api *api, const uint8_t digest[32]);
+
+/* rpc_stream.c */
+void rpc_streams_init(struct api *api);
+void rpc_streams_fini(struct api *api);
 
 /* rpc_watch.c */
 struct rpc_watch *rpc_watch_new(struct api *api);

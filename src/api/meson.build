@@ -40,6 +40,7 @@ api_lib = static_library('api', files(
   'v3rpc/rpc_range_stream.c',
   'v3rpc/rpc_rules.c',
   'v3rpc/rpc_snapshot.c',
+  'v3rpc/rpc_stream.c',
   'v3rpc/rpc_token.c',
   'v3rpc/rpc_trace.c',
   'v3rpc/rpc_watch.c',

@@ -5,13 +5,9 @@
  * which takes one renewal after the other. One that waits (for a revoke that is on its way, or for
  * a leader) holds back those behind it.
  *
- * Life of a stream: its struct and the batches with the renewals outlive the call, because the server
- * answers each renewal once, canceled or not. `call` is NULL once the call is finished; the struct
- * goes with the last renewal.
- *
  * Back-pressure: renewals that wait, and answers that the client does not read, stop the
  * reading. */
-#include "api/v3rpc/rpc_priv.h"
+#include "api/v3rpc/rpc_stream.h"
 
 #include "rpc.pb-c.h"
 
@@ -34,14 +30,10 @@ struct batch {
 };
 
 struct stream {
-    struct grpc_call *call; /* NULL: finished */
-    struct api *api;
+    struct rpc_stream rpc;
     struct list batches;  /* The last batch takes new renewals. */
     size_t bytes;         /* The sum over `renewals`, which is included in api->renewal_bytes. */
     struct list renewals; /* in the order in which they came */
-    size_t under_way;     /* of them, those that the server has */
-    struct rpc_lasting lasting;
-    struct rpc_token_wait *wait; /* no renewal has been taken yet */
     bool is_half_closed;
     bool is_paused;
 };
@@ -54,6 +46,11 @@ struct renewal {
     size_t bytes; /* The memory that the renewal used when it was submitted. */
     bool is_done;
 };
+
+static struct stream *stream_of(struct rpc_stream *rpc)
+{
+    return CONTAINER_OF(rpc, struct stream, rpc);
+}
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
@@ -84,7 +81,7 @@ static void renewal_free(struct renewal *renewal)
     struct batch *batch = renewal->batch;
     list_del(&renewal->link);
     stream->bytes -= renewal->bytes;
-    stream->api->renewal_bytes -= renewal->bytes;
+    stream->rpc.api->renewal_bytes -= renewal->bytes;
     if (--batch->pending > 0) {
         return;
     }
@@ -97,48 +94,39 @@ static void renewal_free(struct renewal *renewal)
 
 /* ---- the end --------------------------------------------------------------------------------- */
 
-static void free_when_idle(struct stream *stream)
+static void cancel_renewals(struct rpc_stream *rpc)
 {
-    if (stream->call == NULL && stream->under_way == 0) {
-        LIST_FOR_EACH (&stream->batches, link) {
-            batch_free(CONTAINER_OF(link, struct batch, link));
-        }
-        stream->api->renewal_bytes -= stream->bytes;
-        mem_free(stream);
-    }
-}
-
-/* The call is over for us: nobody waits for what is under way. */
-static void let_go(struct stream *stream, enum status why)
-{
-    stream->call = NULL;
-    rpc__forget_token(&stream->wait);
-    rpc__lasting_end(&stream->lasting);
-    LIST_FOR_EACH (&stream->renewals, link) {
+    LIST_FOR_EACH (&stream_of(rpc)->renewals, link) {
         struct renewal *renewal = CONTAINER_OF(link, struct renewal, link);
         if (!renewal->is_done) {
-            server_cancel(stream->api->server, &renewal->request, why);
+            server_cancel(rpc->api->server, &renewal->request, STATUS_CANCELED);
         }
     }
-    free_when_idle(stream);
 }
 
-static void fail(struct stream *stream, enum status status)
+static void keep_alive_free(struct rpc_stream *rpc)
 {
-    struct grpc_call *call = stream->call;
-    let_go(stream, STATUS_CANCELED);
-    rpc__finish_status(call, status);
+    struct stream *stream = stream_of(rpc);
+    LIST_FOR_EACH (&stream->batches, link) {
+        batch_free(CONTAINER_OF(link, struct batch, link));
+    }
+    rpc->api->renewal_bytes -= stream->bytes;
+    mem_free(stream);
 }
+
+static const struct rpc_stream_type keep_alive_type = {.end = cancel_renewals,
+                                                       .free = keep_alive_free};
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
 static void control_reading(struct stream *stream)
 {
-    size_t limit = stream->api->renewal_bytes > ALL_BYTES_MAX ? STREAM_BYTES_MIN : STREAM_BYTES_MAX;
-    bool is_full = stream->bytes > limit || !grpc_call_writable(stream->call);
+    size_t limit =
+        stream->rpc.api->renewal_bytes > ALL_BYTES_MAX ? STREAM_BYTES_MIN : STREAM_BYTES_MAX;
+    bool is_full = stream->bytes > limit || !grpc_call_writable(stream->rpc.call);
     if (is_full != stream->is_paused) {
         stream->is_paused = is_full;
-        grpc_call_pause(stream->call, is_full);
+        grpc_call_pause(stream->rpc.call, is_full);
     }
 }
 
@@ -151,17 +139,15 @@ static void answer(struct stream *stream)
             break;
         }
         if (renewal->request.status != STATUS_OK) {
-            fail(stream, renewal->request.status);
+            rpc_stream_fail(&stream->rpc, renewal->request.status);
             return;
         }
-        rpc_counters_sent(rpc__counters(stream->call));
-        grpc_call_send_copy(stream->call, renewal->request.reply);
+        rpc_counters_sent(rpc__counters(stream->rpc.call));
+        grpc_call_send_copy(stream->rpc.call, renewal->request.reply);
         renewal_free(renewal);
     }
     if (list_empty(&stream->renewals) && stream->is_half_closed) {
-        struct grpc_call *call = stream->call;
-        let_go(stream, STATUS_OK);
-        rpc__finish(call, GRPC_OK, NULL);
+        rpc_stream_end(&stream->rpc, GRPC_OK, NULL);
         return;
     }
     control_reading(stream);
@@ -171,48 +157,29 @@ static void on_renewed(struct server_request *request)
 {
     struct renewal *renewal = CONTAINER_OF(request, struct renewal, request);
     struct stream *stream = renewal->stream;
-    ASSERT(stream->under_way > 0);
-    stream->under_way--;
     renewal->is_done = true;
-    if (stream->call == NULL) {
-        free_when_idle(stream);
+    if (!rpc_stream_request_end(&stream->rpc)) {
         return;
     }
-    if (stream->api->options.tracer != NULL) {
-        rpc__trace_renewal(stream->call, request);
+    if (stream->rpc.api->options.tracer != NULL) {
+        rpc__trace_renewal(stream->rpc.call, request);
     }
     answer(stream);
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
-static void on_stop(struct rpc_lasting *lasting, enum status why)
-{
-    fail(CONTAINER_OF(lasting, struct stream, lasting), why);
-}
-
 /* The leader renews leases for this member, whatever its disk does. */
 static bool stream_may_move(struct rpc_lasting *lasting)
 {
     return !server_may_reach_leader(lasting->api->server) &&
-           rpc__may_refuse(CONTAINER_OF(lasting, struct stream, lasting)->call);
+           rpc__may_refuse(CONTAINER_OF(lasting, struct rpc_stream, lasting)->call);
 }
 
 static bool renewal_may_refuse(const struct server_request *request)
 {
-    struct grpc_call *call = CONTAINER_OF_CONST(request, struct renewal, request)->stream->call;
+    struct grpc_call *call = CONTAINER_OF_CONST(request, struct renewal, request)->stream->rpc.call;
     return call == NULL || rpc__may_refuse(call);
-}
-
-static void on_token_due(struct grpc_call *call, enum status status)
-{
-    struct stream *stream = grpc_call_data(call);
-    stream->wait = NULL;
-    if (status != STATUS_OK) {
-        fail(stream, status);
-        return;
-    }
-    grpc_call_pause(call, false);
 }
 
 static void on_start(struct grpc_call *call)
@@ -223,35 +190,31 @@ static void on_start(struct grpc_call *call)
         return;
     }
     struct stream *stream = NEW(struct stream);
-    stream->call = call;
-    stream->api = rpc__api(call);
+    rpc_stream_begin(&stream->rpc, call, &keep_alive_type);
     list_init(&stream->batches);
     list_init(&stream->renewals);
-    rpc__lasting_begin(call, &stream->lasting, on_stop);
-    stream->lasting.may_move = rpc__fails_over(call) ? stream_may_move : NULL;
-    grpc_call_set_data(call, stream);
+    stream->rpc.lasting.may_move = rpc__fails_over(call) ? stream_may_move : NULL;
     grpc_call_urgency(call, URGENCY);
-    stream->wait = rpc__await_token(call, on_token_due);
-    grpc_call_pause(call, stream->wait != NULL);
+    rpc_stream_await_token(&stream->rpc);
 }
 
 static void on_message(struct grpc_call *call, struct slice bytes)
 {
-    struct stream *stream = grpc_call_data(call);
+    struct stream *stream = stream_of(grpc_call_data(call));
     struct batch *batch = batch_with_space(stream);
     struct arena *arena = &batch->arena;
     size_t used_before = arena->used;
     void *message = NULL;
     if (!rpc__decode(call, arena, &etcdserverpb__lease_keep_alive_request__descriptor, bytes,
                      &message)) {
-        rpc_metrics_stream_failed(stream->api->rpc_metrics, RPC_STREAM_KEEPALIVE);
-        let_go(stream, STATUS_CANCELED);
+        rpc_metrics_stream_failed(stream->rpc.api->rpc_metrics, RPC_STREAM_KEEPALIVE);
+        rpc_stream_detach(&stream->rpc);
         return;
     }
     struct identity who;
     enum status status = rpc__who_in(call, arena, &who);
     if (status != STATUS_OK) {
-        fail(stream, status);
+        rpc_stream_fail(&stream->rpc, status);
         return;
     }
     struct renewal *renewal = ARENA_NEW(arena, struct renewal);
@@ -263,45 +226,41 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         .flow = {.connection =
                      grpc_call_origin(call)->connection}, /* for its lane, if it is costly */
         .is_serializable = true,
-        .may_refuse = stream->lasting.may_move != NULL ? renewal_may_refuse : NULL,
+        .may_refuse = stream->rpc.lasting.may_move != NULL ? renewal_may_refuse : NULL,
         .message = message,
         .arena = arena,
-        .started = loop_now(stream->api->options.loop),
+        .started = loop_now(stream->rpc.api->options.loop),
         .done = on_renewed,
     };
     list_add_tail(&stream->renewals, &renewal->link);
-    stream->under_way++;
+    rpc_stream_request_begin(&stream->rpc);
     batch->pending++;
-    server_submit(stream->api->server, &renewal->request);
+    server_submit(stream->rpc.api->server, &renewal->request);
     renewal->bytes = arena->used - used_before;
     stream->bytes += renewal->bytes;
-    stream->api->renewal_bytes += renewal->bytes;
+    stream->rpc.api->renewal_bytes += renewal->bytes;
     control_reading(stream);
 }
 
 static void on_half_close(struct grpc_call *call)
 {
-    struct stream *stream = grpc_call_data(call);
+    struct stream *stream = stream_of(grpc_call_data(call));
     stream->is_half_closed = true;
     answer(stream);
 }
 
 static void on_cancel(struct grpc_call *call, enum grpc_status why)
 {
-    struct stream *stream = grpc_call_data(call);
-    rpc_metrics_stream_ended(stream->api->rpc_metrics, RPC_STREAM_KEEPALIVE, why);
-    let_go(stream, STATUS_CANCELED);
-    if (why == GRPC_UNAVAILABLE) {
-        rpc__finish_status(call, STATUS_STOPPED);
-    } else {
-        rpc__finish_status(call, why == GRPC_DEADLINE_EXCEEDED ? STATUS_DEADLINE_EXCEEDED
-                                                               : STATUS_CANCELED);
-    }
+    enum status status = why == GRPC_UNAVAILABLE         ? STATUS_STOPPED
+                         : why == GRPC_DEADLINE_EXCEEDED ? STATUS_DEADLINE_EXCEEDED
+                                                         : STATUS_CANCELED;
+    rpc_metrics_stream_ended(rpc__api(call)->rpc_metrics, RPC_STREAM_KEEPALIVE, why);
+    rpc_stream_fail(grpc_call_data(call), status);
 }
 
 static void on_writable(struct grpc_call *call)
 {
-    control_reading(grpc_call_data(call));
+    control_reading(stream_of(grpc_call_data(call)));
 }
 
 const struct grpc_handler rpc__lease_keep_alive_handler = {

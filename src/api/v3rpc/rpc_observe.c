@@ -8,97 +8,82 @@
  *
  * The stream lasts, so each query has an arena of its own, which is freed after its answer. */
 #include "api/v3rpc/contend.h"
+#include "api/v3rpc/rpc_stream.h"
 
 #include "election.pb-c.h"
 
 struct observer {
-    struct grpc_call *call;
-    struct api *api;
+    struct rpc_stream rpc;
     struct server_request request;
     bool is_out;         /* the server has it */
     struct arena arena;  /* of one asking */
     struct slice prefix; /* in the call's arena */
     struct buf key;      /* that is followed */
-    struct watch_stream *stream;
-    uint64_t responses; /* for grpc_call_take_reserve() */
-    struct rpc_lasting lasting;
     struct identity who; /* the guard's; in the call's arena */
-    struct rpc_guard guard;
-    struct limit_stream limit;
-    struct limit_waiter waiter;
     struct caller caller;
-    bool is_over; /* finished; only the request is waited for */
 };
+
+static struct observer *observer_of(struct rpc_stream *stream)
+{
+    return CONTAINER_OF(stream, struct observer, rpc);
+}
 
 static void ask(struct observer *o);
 
 /* ---- the end -------------------------------------------------------------------------------- */
 
-static void free_when_idle(struct observer *o)
+static void observer_end(struct rpc_stream *stream)
 {
-    if (!o->is_out) {
-        arena_fini(&o->arena);
-        buf_fini(&o->key);
-        mem_free(o);
+    struct observer *o = observer_of(stream);
+    if (o->is_out) {
+        server_cancel(stream->api->server, &o->request, STATUS_CANCELED);
     }
 }
 
-static void end(struct observer *o, enum grpc_status code, const char *text)
+static void observer_free(struct rpc_stream *stream)
 {
-    ASSERT(!o->is_over);
-    o->is_over = true;
-    watch_stream_close(&o->stream);
-    rpc__lasting_end(&o->lasting);
-    rpc__guard_end(&o->guard);
-    limit_stream_end(&o->limit);
-    limit_waiter_cancel(&o->waiter);
-    if (o->is_out) {
-        server_cancel(o->api->server, &o->request, STATUS_CANCELED);
-    }
-    rpc__finish(o->call, code, text);
-    free_when_idle(o);
+    struct observer *o = observer_of(stream);
+    arena_fini(&o->arena);
+    buf_fini(&o->key);
+    mem_free(o);
 }
+
+static const struct rpc_stream_type observer_type = {.end = observer_end, .free = observer_free};
 
 /* Compatibility: a client that may not read the election sees the stream end without
  * an error. */
 static void end_early(struct observer *o)
 {
-    end(o, GRPC_OK, NULL);
-}
-
-static void observer_revoked(struct rpc_guard *guard)
-{
-    const struct status_row *row = status_row(guard->status);
-    end(CONTAINER_OF(guard, struct observer, guard), row->code, row->text);
+    rpc_stream_end(&o->rpc, GRPC_OK, NULL);
 }
 
 /* From the first permitted Range on, the user must be able to read the election's keys. */
 static void guard_election(struct observer *o)
 {
-    struct arena *arena = grpc_call_arena(o->call);
+    struct arena *arena = grpc_call_arena(o->rpc.call);
     const Etcdserverpb__RangeRequest *range = errand_first_create(arena, o->prefix);
     const struct rpc_need need = {.read_key = o->prefix, .read_end = pb_bytes(range->range_end)};
     struct slice user = o->request.who.user;
     o->who.user = slice_of(arena_dup(arena, user.data, user.len), user.len);
-    rpc__guard_begin(o->api, &o->guard, &o->who, &need, observer_revoked);
+    rpc_stream_require(&o->rpc, &o->who, &need);
 }
 
 /* ---- telling -------------------------------------------------------------------------------- */
 
 static void tell(struct observer *o, int64_t revision, struct slice kv)
 {
-    if (o->guard.status != STATUS_OK) {
-        return; /* observer_revoked() is due */
+    if (o->rpc.guard.status != STATUS_OK) {
+        return; /* The stream is about to end. */
     }
     struct buf out = {0};
-    struct reply_header header = server_header(o->api->server);
+    struct reply_header header = server_header(o->rpc.api->server);
     header.revision = revision;
     reply_put_header(&out, 1, &header);
     reply_put_bytes(&out, 2, kv);
-    rpc_counters_sent(rpc__counters(o->call));
-    o->responses++;
-    limit_stream_charge(&o->limit, out.len);
-    grpc_call_send_copy(o->call, buf_slice(&out));
+    rpc_counters_sent(rpc__counters(o->rpc.call));
+    o->rpc.responses++;
+    limit_stream_charge(&o->rpc.limit, out.len);
+    grpc_call_send_copy(o->rpc.call, buf_slice(&out));
     buf_fini(&out);
 }
 
@@ -106,23 +91,11 @@ static void tell(struct observer *o, int64_t revision, struct slice kv)
 static bool admit_copy(struct observer *o, const struct watch_batch *batch)
 {
     struct errbuf why;
-    if (admission_may_take(o->api->options.admission, batch->body->len, &why)) {
+    if (admission_may_take(o->rpc.api->options.admission, batch->body->len, &why)) {
         return true;
     }
-    end(o, GRPC_RESOURCE_EXHAUSTED, why.text);
+    rpc_stream_end(&o->rpc, GRPC_RESOURCE_EXHAUSTED, why.text);
     return false;
-}
-
-static bool is_writable(void *ctx)
-{
-    struct observer *o = ctx;
-    return grpc_call_writable(o->call) && limit_stream_may_send(&o->limit);
-}
-
-static bool has_reserve(void *ctx)
-{
-    struct observer *o = ctx;
-    return limit_stream_may_send(&o->limit) && grpc_call_take_reserve(o->call, o->responses);
 }
 
 /* ---- following ------------------------------------------------------------------------------ */
@@ -130,14 +103,14 @@ static bool has_reserve(void *ctx)
 /* Compaction has taken what it wanted: who leads now is as good. */
 static void on_watch_canceled(void *ctx, watch_id, int64_t, const char *)
 {
-    struct observer *o = ctx;
-    watch_stream_close(&o->stream);
+    struct observer *o = observer_of(ctx);
+    watch_stream_close(&o->rpc.watchers);
     ask(o);
 }
 
 static void on_key_events(void *ctx, const struct watch_batch *batch)
 {
-    struct observer *o = ctx;
+    struct observer *o = observer_of(ctx);
     if (!admit_copy(o, batch)) {
         return;
     }
@@ -152,14 +125,14 @@ static void on_key_events(void *ctx, const struct watch_batch *batch)
     }
     watch_event_iter_fini(&iter);
     if (is_deleted) {
-        watch_stream_close(&o->stream);
+        watch_stream_close(&o->rpc.watchers);
         ask(o);
     }
 }
 
 static const struct watch_sink key_sink = {
-    .writable = is_writable,
-    .has_reserve = has_reserve,
+    .writable = rpc_stream_may_send,
+    .has_reserve = rpc_stream_has_reserve,
     .events = on_key_events,
     .canceled = on_watch_canceled,
 };
@@ -169,9 +142,9 @@ static void open_watch(struct observer *o, const struct watch_sink *sink,
 {
     watch_id id;
     const char *why = NULL; /* not told */
-    watch_stream_close(&o->stream);
-    o->stream = watch_stream_open(server_watch_hub(o->api->server), sink, o);
-    if (watch_create(o->stream, request, &id, &why) != ERR_OK) {
+    watch_stream_close(&o->rpc.watchers);
+    o->rpc.watchers = watch_stream_open(server_watch_hub(o->rpc.api->server), sink, &o->rpc);
+    if (watch_create(o->rpc.watchers, request, &id, &why) != ERR_OK) {
         end_early(o);
     }
 }
@@ -188,7 +161,7 @@ static void follow(struct observer *o, int64_t revision, struct slice key, struc
 
 static void on_first_events(void *ctx, const struct watch_batch *batch)
 {
-    struct observer *o = ctx;
+    struct observer *o = observer_of(ctx);
     if (!admit_copy(o, batch)) {
         return;
     }
@@ -211,8 +184,8 @@ static void on_first_events(void *ctx, const struct watch_batch *batch)
 }
 
 static const struct watch_sink first_sink = {
-    .writable = is_writable,
-    .has_reserve = has_reserve,
+    .writable = rpc_stream_may_send,
+    .has_reserve = rpc_stream_has_reserve,
     .events = on_first_events,
     .canceled = on_watch_canceled,
 };
@@ -224,24 +197,22 @@ static void on_answer(struct server_request *answered)
     struct observer *o = CONTAINER_OF(answered, struct observer, request);
     Etcdserverpb__RangeResponse *reply = NULL;
     o->is_out = false;
-    if (o->is_over) {
-        free_when_idle(o);
+    if (!rpc_stream_request_end(&o->rpc)) {
         return;
     }
     if (answered->status == STATUS_STOPPED || answered->status == STATUS_MEMORY_SHORT) {
-        const struct status_row *row = status_row(answered->status);
-        end(o, row->code, row->text);
+        rpc_stream_fail(&o->rpc, answered->status);
         return;
     }
-    if (o->guard.status != STATUS_OK) {
-        observer_revoked(&o->guard);
+    if (o->rpc.guard.status != STATUS_OK) {
+        rpc_stream_fail(&o->rpc, o->rpc.guard.status);
         return;
     }
     if (answered->status != STATUS_OK) {
         end_early(o);
         return;
     }
-    if (!rpc__guard_has_begun(&o->guard)) {
+    if (!rpc__guard_has_begun(&o->rpc.guard)) {
         guard_election(o);
     }
     enum err err = pb_decode_limits(&o->arena, &etcdserverpb__range_response__descriptor,
@@ -249,10 +220,9 @@ static void on_answer(struct server_request *answered)
     ASSERT(err == ERR_OK); /* our own server's */
     if (reply->n_kvs > 0) {
         const Mvccpb__KeyValue *kv = reply->kvs[0];
-        struct arena arena = o->arena; /* Moved, because follow() may free the observer. */
+        follow(o, reply->header->revision, pb_bytes(kv->key), pb_encode_arena(kv, &o->arena));
+        arena_fini(&o->arena); /* An idle observer must not keep a copy of the value. */
         arena_init(&o->arena);
-        follow(o, reply->header->revision, pb_bytes(kv->key), pb_encode_arena(kv, &arena));
-        arena_fini(&arena);
         return;
     }
     const Etcdserverpb__RangeRequest *asked = answered->message;
@@ -269,55 +239,41 @@ static void ask(struct observer *o)
 {
     arena_reset(&o->arena);
     o->is_out = true;
+    rpc_stream_request_begin(&o->rpc);
     o->request = (struct server_request){
         .kind = REQUEST_RANGE,
         .message = errand_first_create(&o->arena, o->prefix),
         .arena = &o->arena,
-        .started = loop_now(o->api->options.loop),
+        .started = loop_now(o->rpc.api->options.loop),
         .done = on_answer,
     };
     /* A bad token counts as no user, which must not make a client without a certificate an ordinary one. */
-    enum status status = rpc__who_in(o->call, &o->arena, &o->request.who);
-    if (status != STATUS_OK && api__needs_password(o->api, grpc_call_origin(o->call))) {
-        server_reject(o->api->server, &o->request, status);
+    enum status status = rpc__who_in(o->rpc.call, &o->arena, &o->request.who);
+    if (status != STATUS_OK && api__needs_password(o->rpc.api, grpc_call_origin(o->rpc.call))) {
+        server_reject(o->rpc.api->server, &o->request, status);
         return;
     }
-    struct caller caller = rpc__caller(o->call, &o->request.who);
+    struct caller caller = rpc__caller(o->rpc.call, &o->request.who);
     caller.is_prepaid = true;
-    api__submit(o->api, &caller, &o->request);
+    api__submit(o->rpc.api, &caller, &o->request);
 }
 
 /* ---- events --------------------------------------------------------------------------------- */
 
-static void on_stop(struct rpc_lasting *lasting, enum status why)
-{
-    const struct status_row *row = status_row(why);
-    end(CONTAINER_OF(lasting, struct observer, lasting), row->code, row->text);
-}
-
-static void observer_unthrottled(struct limit_stream *limit)
-{
-    struct observer *o = CONTAINER_OF(limit, struct observer, limit);
-    if (o->stream != NULL) {
-        watch_stream_writable(o->stream);
-    }
-}
-
 static void observer_on_due(struct limit_waiter *waiter, const struct errbuf *rejection)
 {
-    struct observer *o = CONTAINER_OF(waiter, struct observer, waiter);
+    struct observer *o = CONTAINER_OF(waiter, struct observer, rpc.waiter);
     struct errbuf why;
-    if (rejection == NULL &&
-        !limit_stream_admit(&o->limit, &o->api->limits, &o->caller, observer_unthrottled, &why)) {
+    if (rejection == NULL && !rpc_stream_admit_watcher(&o->rpc, &o->caller, &why)) {
         rejection = &why;
     }
     if (rejection != NULL) {
-        end(o, GRPC_RESOURCE_EXHAUSTED,
-            arena_printf(grpc_call_arena(o->call), "%s", rejection->text));
+        rpc_stream_end(&o->rpc, GRPC_RESOURCE_EXHAUSTED,
+                       arena_printf(grpc_call_arena(o->rpc.call), "%s", rejection->text));
         return;
     }
-    limit_stream_add_watcher(&o->limit);
-    grpc_call_send_headers(o->call);
+    limit_stream_add_watcher(&o->rpc.limit);
+    grpc_call_send_headers(o->rpc.call);
     ask(o);
 }
 
@@ -326,13 +282,13 @@ static void admit(struct observer *o, size_t request_len)
 {
     struct identity who;
     struct errbuf why;
-    (void)rpc__who(o->call, &who); /* a bad token: no user */
-    o->caller = rpc__caller(o->call, &who);
-    o->waiter.done = observer_on_due;
+    (void)rpc__who(o->rpc.call, &who); /* a bad token: no user */
+    o->caller = rpc__caller(o->rpc.call, &who);
+    o->rpc.waiter.done = observer_on_due;
     enum limit_verdict verdict =
-        limits_await_watcher(&o->api->limits, &o->caller, request_len, &o->waiter, &why);
+        limits_await_watcher(&o->rpc.api->limits, &o->caller, request_len, &o->rpc.waiter, &why);
     if (verdict != LIMIT_DELAYED) {
-        observer_on_due(&o->waiter, verdict == LIMIT_REJECTED ? &why : NULL);
+        observer_on_due(&o->rpc.waiter, verdict == LIMIT_REJECTED ? &why : NULL);
     }
 }
 
@@ -349,26 +305,20 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         return;
     }
     struct observer *o = NEW(struct observer);
-    o->call = call;
-    o->api = rpc__api(call);
+    rpc_stream_begin(&o->rpc, call, &observer_type);
     o->prefix = errand_prefix(arena, pb_bytes(request->name));
     arena_init(&o->arena);
-    rpc__lasting_begin(call, &o->lasting, on_stop);
-    grpc_call_set_data(call, o);
     admit(o, bytes.len);
 }
 
 static void on_cancel(struct grpc_call *call, enum grpc_status why)
 {
-    end(grpc_call_data(call), why, "");
+    rpc_stream_end(grpc_call_data(call), why, "");
 }
 
 static void on_writable(struct grpc_call *call)
 {
-    struct observer *o = grpc_call_data(call);
-    if (o->stream != NULL) {
-        watch_stream_writable(o->stream);
-    }
+    rpc_stream_resume_watchers(grpc_call_data(call));
 }
 
 const struct grpc_handler rpc__observe_handler = {

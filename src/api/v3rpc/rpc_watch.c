@@ -17,7 +17,7 @@
  * when it has asked to leave an unavailable member, when a watcher of clientv3 lacks memory,
  * or when the process stops. That the client has
  * closed its side does not end it, as in etcd. */
-#include "api/v3rpc/rpc_priv.h"
+#include "api/v3rpc/rpc_stream.h"
 #include "api/v3rpc/watch_reply.h"
 #include "api/v3rpc/watch_times.h"
 
@@ -63,22 +63,16 @@ struct rpc_watch {
 };
 
 struct watch_call {
+    struct rpc_stream
+        rpc; /* Its guard requires only that the user exists; the hub checks each watcher's keys. */
     struct rpc_watch *watch;
-    struct grpc_call *call;
     struct identity who; /* as of the last create request with a valid token; in the call's arena */
-    struct rpc_guard guard;      /* of the user's existence; the hub checks each watcher's keys */
-    struct rpc_token_wait *wait; /* no message is taken before it is over */
-    struct watch_stream *stream;
-    struct list link; /* rpc_watch.calls */
+    struct list link;    /* rpc_watch.calls */
     struct list throttled_link;
-    uint64_t responses; /* for grpc_call_take_reserve() */
     mono_ns started;
     uint64_t interval_ns; /* between progress notes; 0: not chosen yet */
     struct timer tick;
-    struct rpc_lasting lasting;
-    struct limit_stream limit;
-    struct limit_waiter waiter;
-    struct buf delayed; /* the WatchCreateRequest that `waiter` is for */
+    struct buf delayed; /* the WatchCreateRequest that rpc.waiter is for */
     bool was_current;   /* The credentials were, when that request arrived. */
     uint64_t unsent;    /* events sent since the stream's output was empty */
     mono_ns move_announced_at;
@@ -86,6 +80,11 @@ struct watch_call {
     int64_t highest_start;   /* The highest start revision; 0 once its watcher is canceled. */
     watch_id highest_start_id;
 };
+
+static struct watch_call *watch_call_of(struct rpc_stream *stream)
+{
+    return CONTAINER_OF(stream, struct watch_call, rpc);
+}
 
 /* ---- sending -------------------------------------------------------------------------------- */
 
@@ -97,8 +96,8 @@ static void send(struct watch_call *w, const struct watch_reply *reply)
     }
     buf_reset(message);
     watch_reply_put(message, reply);
-    rpc_counters_sent(rpc__counters(w->call));
-    grpc_call_send_copy(w->call, buf_slice(message));
+    rpc_counters_sent(rpc__counters(w->rpc.call));
+    grpc_call_send_copy(w->rpc.call, buf_slice(message));
 }
 
 /* What is no event: answers to requests, and how far a watch is. */
@@ -111,27 +110,19 @@ static void send_timed(struct watch_call *w, const struct watch_reply *reply,
     histogram_observe(histogram, (double)(env_now_mono(env) - began) / (double)NS_PER_SEC);
 }
 
-static void forget(struct watch_call *w)
+static void watch_call_end(struct rpc_stream *stream)
 {
-    struct rpc_watch *watch = w->watch;
-    timer_stop(watch->api->options.loop, &w->tick);
-    watch_stream_close(&w->stream);
+    struct watch_call *w = watch_call_of(stream);
+    timer_stop(stream->api->options.loop, &w->tick);
     list_del(&w->link);
     list_del(&w->throttled_link);
-    rpc__forget_token(&w->wait);
-    rpc__lasting_end(&w->lasting);
-    rpc__guard_end(&w->guard);
-    limit_stream_end(&w->limit);
-    limit_waiter_cancel(&w->waiter);
-    buf_fini(&w->delayed);
-    mem_free(w);
 }
 
-static void end(struct watch_call *w, enum grpc_status status, const char *text)
+static void watch_call_free(struct rpc_stream *stream)
 {
-    struct grpc_call *call = w->call;
-    forget(w);
-    rpc__finish(call, status, text);
+    struct watch_call *w = watch_call_of(stream);
+    buf_fini(&w->delayed);
+    mem_free(w);
 }
 
 /* Returns true if the client may well have the permission, but has to show it: authentication was enabled
@@ -139,37 +130,30 @@ static void end(struct watch_call *w, enum grpc_status status, const char *text)
  * resumes after a broken stream with a new token. So the stream ends, and nothing more is sent on it. */
 static bool must_reauthenticate(const struct watch_call *w)
 {
-    return w->guard.status == STATUS_USER_EMPTY || w->guard.status == STATUS_REAUTHENTICATE;
+    return w->rpc.guard.status == STATUS_USER_EMPTY || w->rpc.guard.status == STATUS_REAUTHENTICATE;
 }
 
-static void watch_call_revoked(struct rpc_guard *guard)
+static void watch_call_revoked(struct rpc_stream *stream)
 {
-    struct watch_call *w = CONTAINER_OF(guard, struct watch_call, guard);
-    const struct status_row *row = status_row(STATUS_REAUTHENTICATE);
-    if (must_reauthenticate(w)) {
-        end(w, row->code, row->text);
+    if (must_reauthenticate(watch_call_of(stream))) {
+        rpc_stream_fail(stream, STATUS_REAUTHENTICATE);
     }
 }
+
+static const struct rpc_stream_type watch_call_type = {
+    .end = watch_call_end,
+    .free = watch_call_free,
+    .revoked = watch_call_revoked,
+};
 
 /* ---- events --------------------------------------------------------------------------------- */
 
 /* The hub asks this before it works for a watcher, so the client pays for what follows. */
 static bool sink_writable(void *ctx)
 {
-    struct watch_call *w = ctx;
-    usage_charge(w->watch->api->options.loop, grpc_call_usage(w->call));
-    return grpc_call_writable(w->call) && limit_stream_may_send(&w->limit);
-}
-
-static bool watch_call_has_reserve(void *ctx)
-{
-    struct watch_call *w = ctx;
-    return limit_stream_may_send(&w->limit) && grpc_call_take_reserve(w->call, w->responses);
-}
-
-static void watch_call_unthrottled(struct limit_stream *limit)
-{
-    watch_stream_writable(CONTAINER_OF(limit, struct watch_call, limit)->stream);
+    struct rpc_stream *stream = ctx;
+    usage_charge(stream->api->options.loop, grpc_call_usage(stream->call));
+    return rpc_stream_may_send(stream);
 }
 
 struct part {
@@ -187,7 +171,7 @@ static void send_part_copy(struct part *part, struct slice head, struct watch_cu
     while (watch_cursor_take(part->body, &from, &len, &piece)) {
         buf_append_slice(message, piece);
     }
-    grpc_call_send_copy(part->w->call, buf_slice(message));
+    grpc_call_send_copy(part->w->rpc.call, buf_slice(message));
 }
 
 static void release_body(void *body)
@@ -228,13 +212,13 @@ static void send_part_shared(struct part *part, struct slice head, struct watch_
             .ctx = chunk != NULL ? (void *)chunk_ref(chunk) : (void *)watch_body_ref(part->body),
         };
     }
-    grpc_call_send_chunks(part->w->call, watch->chunks, count);
+    grpc_call_send_chunks(part->w->rpc.call, watch->chunks, count);
 }
 
 static void send_part(void *ctx, struct slice head, struct watch_cursor from, size_t len)
 {
     struct part *part = ctx;
-    rpc_counters_sent(rpc__counters(part->w->call));
+    rpc_counters_sent(rpc__counters(part->w->rpc.call));
     if (head.len + len <= COPY_MAX) {
         send_part_copy(part, head, from, len);
     } else {
@@ -259,11 +243,11 @@ static bool send_small(struct watch_call *w, const struct reply_header *header, 
     }
     watch_reply_header_set(&watch->header, header);
     size_t len = watch_reply_whole_size(&watch->header, id, body->pieces[0].bytes);
-    uint8_t *at = grpc_call_send_room(w->call, len);
+    uint8_t *at = grpc_call_send_room(w->rpc.call, len);
     if (at == NULL) {
         return false;
     }
-    rpc_counters_sent(rpc__counters(w->call));
+    rpc_counters_sent(rpc__counters(w->rpc.call));
     uint8_t *end = watch_reply_whole_put(at, &watch->header, id, body->pieces[0].bytes);
     ASSERT(end == at + len);
     return true;
@@ -274,7 +258,7 @@ static bool send_small(struct watch_call *w, const struct reply_header *header, 
 static size_t unadmitted_len(const struct watch_call *w, const struct watch_batch *batch)
 {
     const struct watch_body *body = batch->body;
-    if (batch->is_from_history || grpc_call_compresses(w->call)) {
+    if (batch->is_from_history || grpc_call_compresses(w->rpc.call)) {
         return body->len;
     }
     size_t written = body->len - body->prev_len;
@@ -283,7 +267,7 @@ static size_t unadmitted_len(const struct watch_call *w, const struct watch_batc
 
 static bool may_take(void *ctx, uint64_t bytes)
 {
-    const struct watch_call *w = ctx;
+    const struct watch_call *w = watch_call_of(ctx);
     return admission_may_take(w->watch->api->options.admission, bytes, NULL);
 }
 
@@ -294,7 +278,7 @@ static bool admit_copy(struct watch_call *w, size_t len)
     if (admission_may_keep(w->watch->api->options.admission, len, &why)) {
         return true;
     }
-    end(w, GRPC_UNAVAILABLE, why.text);
+    rpc_stream_end(&w->rpc, GRPC_UNAVAILABLE, why.text);
     return false;
 }
 
@@ -304,22 +288,23 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
     struct part part = {.w = w, .body = batch->body};
     struct watch_reply reply = {.header = header_at(watch, batch->revision), .id = batch->id};
     if (batch->body->len > UINT32_MAX - COPY_MAX && !batch->may_fragment) {
-        end(w, GRPC_RESOURCE_EXHAUSTED, "grpc: trying to send message larger than max");
+        rpc_stream_end(&w->rpc, GRPC_RESOURCE_EXHAUSTED,
+                       "grpc: trying to send message larger than max");
         return; /* no message can be so long */
     }
     if (!admit_copy(w, unadmitted_len(w, batch))) {
         return;
     }
-    if (grpc_call_queued(w->call) == 0) {
+    if (grpc_call_queued(w->rpc.call) == 0) {
         w->unsent = 0;
     }
     /* The client resumes after the last event, which in history can be long before the batch's revision. */
-    if (watch_stream_watchers(w->stream) == 1 && !batch->is_from_history) {
+    if (watch_stream_watchers(w->rpc.watchers) == 1 && !batch->is_from_history) {
         w->resume_revision = batch->revision;
     }
     w->unsent += batch->body->event_count;
-    w->responses += batch->upstream_responses;
-    limit_stream_charge(&w->limit, batch->body->len);
+    w->rpc.responses += batch->upstream_responses;
+    limit_stream_charge(&w->rpc.limit, batch->body->len);
     if (send_small(w, &reply.header, batch->id, batch->body)) {
         return;
     }
@@ -329,8 +314,8 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
 
 static void sink_events(void *ctx, const struct watch_batch *batch)
 {
-    struct watch_call *w = ctx;
-    struct send_times *times = &w->watch->times; /* the call may end */
+    struct watch_call *w = watch_call_of(ctx);
+    struct send_times *times = &w->watch->times;
     struct env *env = w->watch->api->options.env;
     size_t count = batch->body->event_count;
     bool is_measured = times->unmeasured == 0;
@@ -345,12 +330,12 @@ static void sink_events(void *ctx, const struct watch_batch *batch)
 
 static void watch_note_failure(const struct watch_call *w, const char *reason)
 {
-    grpc_call_note_failure(w->call, "Watch", reason);
+    grpc_call_note_failure(w->rpc.call, "Watch", reason);
 }
 
 static void sink_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
 {
-    struct watch_call *w = ctx;
+    struct watch_call *w = watch_call_of(ctx);
     struct watch_reply reply = {
         .header = header_at(w->watch, 0), /* as etcd: without a revision */
         .id = id,
@@ -361,14 +346,14 @@ static void sink_canceled(void *ctx, watch_id id, int64_t compact_revision, cons
     /* Compatibility: clientv3 drops the reason of a cancellation and just closes the channel, unless it names a compaction.
      * Some programs then watch again from that revision without a list. It does report the status of the stream. */
     if (reason != NULL && strstr(reason, "memory is short") != NULL &&
-        grpc_call_is_clientv3(w->call)) {
-        end(w, GRPC_RESOURCE_EXHAUSTED, reason);
+        grpc_call_is_clientv3(w->rpc.call)) {
+        rpc_stream_end(&w->rpc, GRPC_RESOURCE_EXHAUSTED, reason);
         return;
     }
     if (compact_revision > 0 || reason != NULL) {
         watch_note_failure(w, compact_revision > 0 ? status_text(STATUS_COMPACTED) : reason);
     }
-    limit_stream_remove_watcher(&w->limit);
+    limit_stream_remove_watcher(&w->rpc.limit);
     if (!must_reauthenticate(w)) {
         send_timed(w, &reply, w->watch->times.control);
     }
@@ -376,10 +361,10 @@ static void sink_canceled(void *ctx, watch_id id, int64_t compact_revision, cons
 
 static void sink_progress(void *ctx, watch_id id, int64_t revision)
 {
-    struct watch_call *w = ctx;
+    struct watch_call *w = watch_call_of(ctx);
     struct watch_reply reply = {.header = header_at(w->watch, revision), .id = id};
     if (!must_reauthenticate(w)) { /* it would cover events that were withheld */
-        if (id == WATCH_ID_NONE || watch_stream_watchers(w->stream) == 1) {
+        if (id == WATCH_ID_NONE || watch_stream_watchers(w->rpc.watchers) == 1) {
             w->resume_revision = revision;
         }
         send_timed(w, &reply, w->watch->times.progress);
@@ -388,15 +373,15 @@ static void sink_progress(void *ctx, watch_id id, int64_t revision)
 
 static void *sink_owner(void *ctx)
 {
-    struct watch_call *w = ctx;
-    w->who.is_deleted = w->guard.status != STATUS_OK;
+    struct watch_call *w = watch_call_of(ctx);
+    w->who.is_deleted = w->rpc.guard.status != STATUS_OK;
     return &w->who;
 }
 
 static const struct watch_sink watch_sink = {
     .owner = sink_owner,
     .writable = sink_writable,
-    .has_reserve = watch_call_has_reserve,
+    .has_reserve = rpc_stream_has_reserve,
     .events = sink_events,
     .canceled = sink_canceled,
     .progress = sink_progress,
@@ -421,8 +406,8 @@ static void tick_start(struct watch_call *w)
 static void on_tick(struct timer *timer)
 {
     struct watch_call *w = CONTAINER_OF(timer, struct watch_call, tick);
-    watch_stream_tick(w->stream);
-    if (watch_stream_progress_watchers(w->stream) > 0) {
+    watch_stream_tick(w->rpc.watchers);
+    if (watch_stream_progress_watchers(w->rpc.watchers) > 0) {
         tick_start(w);
     }
 }
@@ -450,11 +435,11 @@ static unsigned flags_of(const Etcdserverpb__WatchCreateRequest *create)
 static bool identify(struct watch_call *w)
 {
     struct identity who;
-    if (rpc__who_in(w->call, &w->watch->arena, &who) != STATUS_OK) {
+    if (rpc__who_in(w->rpc.call, &w->watch->arena, &who) != STATUS_OK) {
         return false;
     }
     if (w->who.user.len == 0 && who.user.len > 0) { /* a stream has one token, so one user */
-        w->who.user = slice_of(arena_dup(grpc_call_arena(w->call), who.user.data, who.user.len),
+        w->who.user = slice_of(arena_dup(grpc_call_arena(w->rpc.call), who.user.data, who.user.len),
                                who.user.len);
     }
     w->who.auth_revision = who.auth_revision;
@@ -480,9 +465,8 @@ static struct refusal admit(struct watch_call *w, const struct errbuf *rejection
     if (!admission_has_memory(api->options.admission, ADMISSION_READ, &why)) {
         return (struct refusal){.reason = arena_printf(&w->watch->arena, "%s", why.text)};
     }
-    const struct caller caller = rpc__caller(w->call, &w->who);
-    if (rejection == NULL &&
-        limit_stream_admit(&w->limit, &api->limits, &caller, watch_call_unthrottled, &why)) {
+    const struct caller caller = rpc__caller(w->rpc.call, &w->who);
+    if (rejection == NULL && rpc_stream_admit_watcher(&w->rpc, &caller, &why)) {
         return (struct refusal){0};
     }
     return (struct refusal){.reason = arena_printf(&w->watch->arena,
@@ -495,7 +479,7 @@ static struct refusal add_to_hub(struct watch_call *w, const struct watch_reques
                                  watch_id *id_out)
 {
     const char *denial = NULL;
-    enum err err = watch_create(w->stream, request, id_out, &denial);
+    enum err err = watch_create(w->rpc.watchers, request, id_out, &denial);
     const char *reason = err == ERR_OK                         ? NULL
                          : err == ERR_PERM || err == ERR_AGAIN ? denial
                          : err == ERR_INVALID                  ? "mvcc: watcher range is empty"
@@ -510,10 +494,10 @@ static void note_created(struct watch_call *w, const Etcdserverpb__WatchCreateRe
                          const struct watch_reply *reply)
 {
     int64_t from = message->start_revision > 0 ? message->start_revision : reply->header.revision;
-    if (from < w->resume_revision || watch_stream_watchers(w->stream) == 1) {
+    if (from < w->resume_revision || watch_stream_watchers(w->rpc.watchers) == 1) {
         w->resume_revision = from;
     }
-    limit_stream_add_watcher(&w->limit);
+    limit_stream_add_watcher(&w->rpc.limit);
     if (message->start_revision > w->highest_start) {
         w->highest_start = message->start_revision;
         w->highest_start_id = reply->id;
@@ -521,12 +505,11 @@ static void note_created(struct watch_call *w, const Etcdserverpb__WatchCreateRe
     if (message->progress_notify && !timer_running(&w->tick)) {
         tick_start(w);
     }
-    if (!rpc__guard_has_begun(&w->guard)) {
-        rpc__guard_begin(w->watch->api, &w->guard, &w->who, &(struct rpc_need){0},
-                         watch_call_revoked);
+    if (!rpc__guard_has_begun(&w->rpc.guard)) {
+        rpc_stream_require(&w->rpc, &w->who, &(struct rpc_need){0});
     }
     if (w->watch->api->options.tracer != NULL) {
-        rpc__trace_watch(w->call, message);
+        rpc__trace_watch(w->rpc.call, message);
     }
 }
 
@@ -556,7 +539,7 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
     } else {
         note_created(w, message, &reply);
     }
-    rpc__audit_watch(w->call, message, refusal.is_denial, refusal.reason);
+    rpc__audit_watch(w->rpc.call, message, refusal.is_denial, refusal.reason);
     LOG_DEBUG(server_log(w->watch->api->server), "watch requested", log_i64("watch-id", reply.id),
               log_slice("key", request.key), log_slice("range-end", request.range_end),
               log_i64("start-revision", request.start_revision),
@@ -566,7 +549,7 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
 
 static bool must_pause(struct watch_call *w)
 {
-    return !grpc_call_writable(w->call) || w->waiter.wait != NULL;
+    return !grpc_call_writable(w->rpc.call) || w->rpc.waiter.wait != NULL;
 }
 
 /* Returns false if identify() has found a stale JWT, or no user although one is required. */
@@ -578,13 +561,12 @@ static bool is_identity_current(const struct watch_call *w)
 
 static void create_on_due(struct limit_waiter *waiter, const struct errbuf *rejection)
 {
-    struct watch_call *w = CONTAINER_OF(waiter, struct watch_call, waiter);
+    struct watch_call *w = CONTAINER_OF(waiter, struct watch_call, rpc.waiter);
     Etcdserverpb__WatchCreateRequest *message = NULL;
     arena_reset(&w->watch->arena);
     /* The delay must not cost the client its watch; see must_reauthenticate(). */
     if (w->was_current && !(identify(w) && is_identity_current(w))) {
-        const struct status_row *row = status_row(STATUS_REAUTHENTICATE);
-        end(w, row->code, row->text);
+        rpc_stream_fail(&w->rpc, STATUS_REAUTHENTICATE);
         return;
     }
     enum err err =
@@ -593,7 +575,7 @@ static void create_on_due(struct limit_waiter *waiter, const struct errbuf *reje
     ASSERT(err == ERR_OK); /* create_or_delay() has encoded it. */
     create(w, message, rejection);
     buf_fini(&w->delayed);
-    grpc_call_pause(w->call, must_pause(w)); /* It may hand over messages that end the call. */
+    grpc_call_pause(w->rpc.call, must_pause(w));
 }
 
 static void create_or_delay(struct watch_call *w, const Etcdserverpb__WatchCreateRequest *message,
@@ -603,9 +585,9 @@ static void create_or_delay(struct watch_call *w, const Etcdserverpb__WatchCreat
     enum limit_verdict verdict = LIMIT_ADMITTED;
     struct errbuf why;
     if (limits->is_active && identify(w)) {
-        const struct caller caller = rpc__caller(w->call, &w->who);
-        w->waiter.done = create_on_due;
-        verdict = limits_await_watcher(limits, &caller, len, &w->waiter, &why);
+        const struct caller caller = rpc__caller(w->rpc.call, &w->who);
+        w->rpc.waiter.done = create_on_due;
+        verdict = limits_await_watcher(limits, &caller, len, &w->rpc.waiter, &why);
     }
     if (verdict == LIMIT_DELAYED) {
         w->was_current = is_identity_current(w);
@@ -619,21 +601,21 @@ static void create_or_delay(struct watch_call *w, const Etcdserverpb__WatchCreat
  * after it would lose the undelivered events. */
 static void cancel(struct watch_call *w, const Etcdserverpb__WatchCancelRequest *message)
 {
-    int64_t delivered = watch_delivered_revision(w->stream, message->watch_id);
-    if (watch_cancel(w->stream, message->watch_id)) {
+    int64_t delivered = watch_delivered_revision(w->rpc.watchers, message->watch_id);
+    if (watch_cancel(w->rpc.watchers, message->watch_id)) {
         struct watch_reply reply = {
             .header = header_at(w->watch, delivered),
             .id = message->watch_id,
             .canceled = true,
         };
-        limit_stream_remove_watcher(&w->limit);
+        limit_stream_remove_watcher(&w->rpc.limit);
         send(w, &reply);
     }
 }
 
 static void on_message(struct grpc_call *call, struct slice bytes)
 {
-    struct watch_call *w = grpc_call_data(call);
+    struct watch_call *w = watch_call_of(grpc_call_data(call));
     struct rpc_watch *watch = w->watch;
     Etcdserverpb__WatchRequest *request = NULL;
     struct errbuf why;
@@ -642,7 +624,8 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     if (pb_decode(&watch->arena, &etcdserverpb__watch_request__descriptor, bytes, &request, &why) !=
         ERR_OK) {
         rpc_metrics_stream_failed(rpc__api(call)->rpc_metrics, RPC_STREAM_WATCH);
-        end(w, GRPC_INTERNAL,
+        rpc_stream_end(
+            &w->rpc, GRPC_INTERNAL,
             arena_printf(grpc_call_arena(call), "grpc: error unmarshalling request: %s", why.text));
         return;
     }
@@ -659,7 +642,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         cancel(w, request->cancel_request);
         break;
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST:
-        watch_stream_ask_progress(w->stream);
+        watch_stream_ask_progress(w->rpc.watchers);
         break;
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION__NOT_SET:
     case _ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION__CASE_IS_INT_SIZE:
@@ -678,7 +661,7 @@ static void resume_throttled(struct task *task)
         struct watch_call *w =
             CONTAINER_OF(list_pop(&watch->throttled), struct watch_call, throttled_link);
         /* It may hand over messages, which schedule this task again and may end the call. */
-        grpc_call_pause(w->call, must_pause(w));
+        grpc_call_pause(w->rpc.call, must_pause(w));
     }
 }
 
@@ -686,20 +669,21 @@ static void resume_throttled(struct task *task)
 
 static bool watch_may_move(struct rpc_lasting *lasting)
 {
-    struct watch_call *w = CONTAINER_OF(lasting, struct watch_call, lasting);
+    struct watch_call *w = CONTAINER_OF(lasting, struct watch_call, rpc.lasting);
     mono_ns outage_began = lasting->api->lasting.outage_began;
     mono_ns since = w->started > outage_began ? w->started : outage_began;
     mono_ns now = loop_now(lasting->api->options.loop);
-    if (now - since >= MOVE_WITHIN_NS || !rpc__may_refuse(w->call)) {
+    if (now - since >= MOVE_WITHIN_NS || !rpc__may_refuse(w->rpc.call)) {
         return false;
     }
-    if (watch_stream_watchers(w->stream) == 0) {
+    if (watch_stream_watchers(w->rpc.watchers) == 0) {
         return true;
     }
     /* A watch that may be unable to resume can outlast a short outage here. With a password, clientv3 logs in first,
      * even if authentication is disabled. At this member that takes until it has applied the compactions of the outage. */
-    if (!rpc__asks_for_failover(w->call)) {
-        return grpc_call_token(w->call).len == 0 && !grpc_call_origin(w->call)->has_tried_login &&
+    if (!rpc__asks_for_failover(w->rpc.call)) {
+        return grpc_call_token(w->rpc.call).len == 0 &&
+               !grpc_call_origin(w->rpc.call)->has_tried_login &&
                w->resume_revision >=
                    mvcc_compact_revision(server_machine(lasting->api->server)->mvcc);
     }
@@ -707,26 +691,9 @@ static bool watch_may_move(struct rpc_lasting *lasting)
      * before the next sweep. WithRequireLeader gets none: clientv3 before 3.6 could repeat an event after it. */
     if (w->move_announced_at < since) {
         w->move_announced_at = now;
-        watch_stream_ask_progress(w->stream);
+        watch_stream_ask_progress(w->rpc.watchers);
     }
     return w->move_announced_at < now;
-}
-
-static void on_stop(struct rpc_lasting *lasting, enum status why)
-{
-    end(CONTAINER_OF(lasting, struct watch_call, lasting), status_row(why)->code,
-        status_row(why)->text);
-}
-
-static void on_token_due(struct grpc_call *call, enum status status)
-{
-    struct watch_call *w = grpc_call_data(call);
-    w->wait = NULL;
-    if (status != STATUS_OK) {
-        end(w, status_row(status)->code, status_row(status)->text);
-        return;
-    }
-    grpc_call_pause(call, false);
 }
 
 static void on_start(struct grpc_call *call)
@@ -739,43 +706,41 @@ static void on_start(struct grpc_call *call)
     }
     struct watch_call *w = NEW(struct watch_call);
     w->watch = watch;
-    w->call = call;
+    rpc_stream_begin(&w->rpc, call, &watch_call_type);
     w->started = loop_now(watch->api->options.loop);
-    w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
+    w->rpc.watchers = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, &w->rpc);
     if (admission_bounds(watch->api->options.admission).has_limit) {
-        watch_stream_limit(w->stream, may_take);
+        watch_stream_limit(w->rpc.watchers, may_take);
     }
-    rpc__lasting_begin(call, &w->lasting, on_stop);
     /* A move can end a watch, so the client must have asked for it. One that needs a leader expects such an end. */
-    if (rpc__asks_for_failover(call) || (w->lasting.needs_leader && grpc_call_is_clientv3(call))) {
-        w->lasting.may_move = watch_may_move;
+    if (rpc__asks_for_failover(call) ||
+        (w->rpc.lasting.needs_leader && grpc_call_is_clientv3(call))) {
+        w->rpc.lasting.may_move = watch_may_move;
     }
     timer_init(&w->tick, on_tick);
     list_add_tail(&watch->calls, &w->link);
     list_init(&w->throttled_link);
-    grpc_call_set_data(call, w);
     grpc_call_urgency(call, WATCH_URGENCY);
     /* A watcher without a start revision would begin at this member's old one. */
-    if (w->lasting.may_move != NULL && watch_may_move(&w->lasting)) {
-        on_stop(&w->lasting, STATUS_NOT_SERVING);
+    if (w->rpc.lasting.may_move != NULL && watch_may_move(&w->rpc.lasting)) {
+        rpc_stream_fail(&w->rpc, STATUS_NOT_SERVING);
         return;
     }
-    w->wait = rpc__await_token(call, on_token_due);
-    grpc_call_pause(call, w->wait != NULL);
+    rpc_stream_await_token(&w->rpc);
 }
 
 static void on_cancel(struct grpc_call *call, enum grpc_status why)
 {
     rpc_metrics_stream_ended(rpc__api(call)->rpc_metrics, RPC_STREAM_WATCH, why);
-    end(grpc_call_data(call), why, why == GRPC_CANCELED ? "etcdserver: watch canceled" : "");
+    rpc_stream_end(grpc_call_data(call), why,
+                   why == GRPC_CANCELED ? "etcdserver: watch canceled" : "");
 }
 
 static void on_writable(struct grpc_call *call)
 {
-    struct watch_call *w = grpc_call_data(call);
-    watch_stream_writable(w->stream);
-    /* It may hand over messages, and they may end the call. */
-    grpc_call_pause(call, w->waiter.wait != NULL);
+    struct rpc_stream *stream = grpc_call_data(call);
+    rpc_stream_resume_watchers(stream);
+    grpc_call_pause(call, stream->waiter.wait != NULL);
 }
 
 const struct grpc_handler rpc__watch_handler = {
@@ -795,9 +760,10 @@ static void collect(void *ctx)
     const struct watch_call *blocked = NULL;
     LIST_FOR_EACH (&watch->calls, link) {
         const struct watch_call *w = CONTAINER_OF(link, struct watch_call, link);
-        pending += grpc_call_queued(w->call) > 0 ? w->unsent : 0;
+        pending += grpc_call_queued(w->rpc.call) > 0 ? w->unsent : 0;
         highest_start = w->highest_start > highest_start ? w->highest_start : highest_start;
-        if (grpc_call_queued(w->call) > (blocked == NULL ? 0 : grpc_call_queued(blocked->call))) {
+        if (grpc_call_queued(w->rpc.call) >
+            (blocked == NULL ? 0 : grpc_call_queued(blocked->rpc.call))) {
             blocked = w;
         }
     }
@@ -831,14 +797,14 @@ uint64_t rpc_watch_count(struct rpc_watch *watch)
     uint64_t total = 0;
     LIST_FOR_EACH (&watch->calls, link) {
         const struct watch_call *w = CONTAINER_OF(link, struct watch_call, link);
-        const struct usage *usage = grpc_call_usage(w->call);
-        if (usage == NULL || w->stream == NULL) {
+        const struct usage *usage = grpc_call_usage(w->rpc.call);
+        if (usage == NULL) {
             continue;
         }
         struct usage_account *account = usage_table_find(&watch->api->usage.accounts, usage->key);
-        total += watch_stream_watchers(w->stream);
+        total += watch_stream_watchers(w->rpc.watchers);
         if (account != NULL) {
-            account->watches += watch_stream_watchers(w->stream);
+            account->watches += watch_stream_watchers(w->rpc.watchers);
         }
     }
     return total;

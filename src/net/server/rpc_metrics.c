@@ -180,7 +180,7 @@ void rpc_metrics_client(struct rpc_metrics *m, struct slice version_text, bool i
     metric_add(*series, 1);
 }
 
-void rpc_metrics_stream_failed(struct rpc_metrics *m, enum rpc_stream stream)
+void rpc_metrics_stream_failed(struct rpc_metrics *m, enum rpc_stream_kind stream)
 {
     static const char *const labels[RPC_STREAM_COUNT] = {
         [RPC_STREAM_WATCH] = "API=\"watch\",Type=\"receive\"",
@@ -194,7 +194,8 @@ void rpc_metrics_stream_failed(struct rpc_metrics *m, enum rpc_stream stream)
     metric_add(m->stream_failures[stream], 1);
 }
 
-void rpc_metrics_stream_ended(struct rpc_metrics *m, enum rpc_stream stream, enum grpc_status why)
+void rpc_metrics_stream_ended(struct rpc_metrics *m, enum rpc_stream_kind stream,
+                              enum grpc_status why)
 {
     bool is_clients_wish = why == GRPC_CANCELED || why == GRPC_DEADLINE_EXCEEDED;
     if (!is_clients_wish && why != GRPC_UNAVAILABLE) {

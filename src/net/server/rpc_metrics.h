@@ -25,10 +25,10 @@ void rpc_counters_sent(struct rpc_counters *counters);
 void rpc_counters_handled(struct rpc_counters *counters, enum grpc_status status, uint64_t took_ns);
 /* rpc_metrics_stream_failed() counts a stream that ended because its client sent an oversized or malformed message.
  * Upstream also counts failed sends; here nothing is sent to a stream that cannot accept it. */
-enum rpc_stream { RPC_STREAM_WATCH, RPC_STREAM_KEEPALIVE, RPC_STREAM_COUNT };
-void rpc_metrics_stream_failed(struct rpc_metrics *metrics, enum rpc_stream stream);
+enum rpc_stream_kind { RPC_STREAM_WATCH, RPC_STREAM_KEEPALIVE, RPC_STREAM_COUNT };
+void rpc_metrics_stream_failed(struct rpc_metrics *metrics, enum rpc_stream_kind stream);
 /* Counts such a failure if `why`, the status passed to a handler's cancel(), indicates one. */
-void rpc_metrics_stream_ended(struct rpc_metrics *metrics, enum rpc_stream stream,
+void rpc_metrics_stream_ended(struct rpc_metrics *metrics, enum rpc_stream_kind stream,
                               enum grpc_status why);
 /* Counts a request from a client that reports the API version `version`. */
 void rpc_metrics_client(struct rpc_metrics *metrics, struct slice version, bool is_stream,
