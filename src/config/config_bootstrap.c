@@ -151,7 +151,7 @@ void config_set_discovered(struct config *config, const char *cluster)
 
 /* ---- the data directory ---------------------------------------------------------------------- */
 
-/* Which of the subdirectories "member" and "proxy" the data directory has. */
+/* A scan of the data directory for the subdirectories "member" and "proxy". */
 struct dir_scan {
     const struct config *config;
     bool has_member;

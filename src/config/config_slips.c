@@ -191,7 +191,7 @@ bool config__lacks_unit(const struct config_row *row, const struct yaml_node *no
     if (row->is_own_duration) {
         return ns % GO_NS_PER_SEC != 0;
     }
-    /* These four settings are plausible below 100 ms, if they are whole milliseconds. */
+    /* A few intervals are plausible below 100 ms, if they are whole milliseconds. */
     bool may_be_short = row->offset == offsetof(struct config, backend_batch_interval_ns) ||
                         row->offset == offsetof(struct config, compaction_sleep_interval_ns) ||
                         row->offset == offsetof(struct config, warning_apply_duration_ns) ||

@@ -8,7 +8,7 @@
  *   TXN_EXEC_DO        it is done in order in one write transaction of the store; ranges see the
  *                      writes before them
  *
- * So a rejected Txn has changed nothing, and none of the walks recurses, however deeply a
+ * A rejected Txn has thus changed nothing, and none of the walks recurses, however deeply a
  * request is nested. Other requests begin at TXN_EXEC_BEGIN with a list of one.
  *
  * Invariants:

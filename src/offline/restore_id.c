@@ -61,7 +61,7 @@ static FALLIBLE hash_bucket(struct bolt_tx *tx, enum backend_bucket which, uint6
         err = bolt_cursor_first(&cursor, &item);
     }
     for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
-        /* Of `meta`, hash only the compact revision. Its other rows describe the member that sent the snapshot. */
+        /* Only the compact revision of `meta` counts. Its other rows describe the member that sent the snapshot. */
         if (which != BUCKET_META || slice_eq_str(item.key, "scheduledCompactRev")) {
             *hash = hash64(hash64(*hash, item.key), item.value);
         }

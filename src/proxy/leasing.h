@@ -8,7 +8,7 @@
  *   write    A transaction writes on condition that no other proxy owns the key. Otherwise the writer sets the
  *            ownership key to "REVOKE" and retries; the owner drops the cached value and deletes the ownership key.
  *
- * So only the owner changes an owned key, and it may serve reads from memory while its lease is valid. A write with
+ * Only the owner changes an owned key, so it may serve reads from memory while its lease is valid. A write with
  * an unknown outcome may still be applied, so its keys are released. Its condition on the create revision of the
  * ownership key then keeps it from being applied after they are acquired again.
  *

@@ -124,7 +124,7 @@ static void on_changed(struct server_request *request)
 }
 
 /* Submits the change without a user: v3 authentication protects the membership, and v2 credentials name no v3 user.
- * So the change is rejected while v3 authentication is enabled, as in upstream 3.5. */
+ * The change is therefore rejected while v3 authentication is enabled, as in upstream 3.5. */
 static void submit(struct members_call *call, enum request_kind kind, const void *message)
 {
     call->request = (struct server_request){

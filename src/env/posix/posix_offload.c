@@ -12,7 +12,7 @@
  *   a thread   `queue` has sockets and a thread is idle    setting is_thread_wake_pending
  *   the loop   has_urgent_result and is_loop_waiting       clearing is_loop_waiting
  *
- * These results are urgent: input or a read error while the owner wants to read, a short or failed write, and a
+ * Urgent results are input or a read error while the owner wants to read, a short or failed write, and a
  * complete write for which the owner set wakes_loop_after_write. Others stay in `ready` until the loop wakes
  * anyway.
  *

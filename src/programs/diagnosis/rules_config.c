@@ -67,7 +67,7 @@ static bool is_too_early_to_renew(const struct evaluation *e, const struct membe
 /* Checks one of two groups of the certificates in the member's metrics. With `wants_superseded`, the group is the
  * superseded CAs, whose file also has a later CA; without it, all other certificates.
  *
- * Of those that are due for renewal, the one that expires first goes to check_expiry(). Returns the earliest expiry
+ * The earliest certificate that is due for renewal goes to check_expiry(). Returns the earliest expiry
  * in the whole group, or INFINITY if the group is empty. */
 static double check_exported_certificates(struct evaluation *e, const struct member_sample *member,
                                           bool wants_superseded)
@@ -494,7 +494,7 @@ void rule_force_new_cluster(struct evaluation *e)
     }
 }
 
-/* A member checks by itself whether its --join credentials would let it rejoin. Returns the newest completed result
+/* Each member checks whether its --join credentials would let it rejoin. Returns the newest completed result
  * of that check in any sample, or else a pending one, or NULL. */
 static const Etcdcpb__RejoinCheck *rejoin_check_of(const struct evaluation *e,
                                                    const struct member_sample *member)

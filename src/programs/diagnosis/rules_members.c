@@ -645,7 +645,7 @@ static const char *explain_unreachable(const struct evaluation *e,
 void rule_member_unreachable(struct evaluation *e)
 {
     size_t reached = 0;
-    /* Those two findings already name the silent endpoints whose member ID is unknown. */
+    /* The findings quorum-lost and member-down already name the silent endpoints whose member ID is unknown. */
     bool are_endpoints_reported =
         rule_has_reported(e, "quorum-lost") || rule_has_reported(e, "member-down");
     FOR_EACH_MEMBER (e->now, member) {

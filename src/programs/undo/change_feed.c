@@ -30,7 +30,7 @@
  * A read rate limit of etcd.c also causes silence, of any length. So before the feed leaves UNKNOWN for PROXY_WIDE,
  * times out, or trusts silence, it sends limit checks: requests that only etcd.c serves, and that the same limit
  * throttles. Even a successful check leaves a limit possible, because watches also queue behind each other. A proxy
- * may spread the checks over members. If only some serve them, the feed goes on to PROXY_WIDE, because an upstream
+ * may spread the checks over members. If only some serve them, the feed moves to PROXY_WIDE, because an upstream
  * member may drop the progress requests, but it does not take silence for the end. */
 #include "programs/undo/change_feed.h"
 

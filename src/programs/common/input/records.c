@@ -7,7 +7,7 @@
  *   with Consul's "flags"       the value is base64
  *   otherwise                   both are text
  *
- * That guess can be wrong, so `struct records_evidence` collects what the contents look like. At the end of the
+ * The guess can be wrong, so `struct records_evidence` collects what the contents look like. At the end of the
  * input, check_encoding_is_certain() fails if the contents do not bear the guess out. */
 #include "programs/common/input/records_priv.h"
 
