@@ -36,7 +36,7 @@ elif get_option('optimization') != 'plain'
   add_project_link_arguments('-Wl,-z,relro,-z,now,-z,noexecstack', language: 'c')
 endif
 
-# With sanitizers gcc 12 takes the NULL of vsnprintf(NULL, 0, ...) for a format.
+# With sanitizers, GCC takes the NULL of vsnprintf(NULL, 0, ...) for a format.
 if get_option('b_sanitize') != 'none'
   add_project_arguments(cc.get_supported_arguments('-Wno-format-truncation'), language: 'c')
 endif
