@@ -1,6 +1,22 @@
 /* Rebuilds the command line of a call with shell quoting, for messages that suggest a corrected command. */
 #include "cli/command_repeat.h"
 
+#include "base/text/gotext.h"
+
+/* Returns true if Go's quoting escapes nothing but quotes and backslashes. */
+static bool is_printable(struct slice word)
+{
+    struct buf quoted = {0};
+    size_t len = word.len + 2;
+    for (size_t i = 0; i < word.len; i++) {
+        len += word.data[i] == '"' || word.data[i] == '\\';
+    }
+    go_quote(word, &quoted);
+    bool has_no_escapes = quoted.len == len;
+    buf_fini(&quoted);
+    return has_no_escapes;
+}
+
 void command_quote(struct slice word, struct buf *out)
 {
     static const char plain[] =
@@ -9,9 +25,15 @@ void command_quote(struct slice word, struct buf *out)
     for (size_t i = 0; i < word.len; i++) {
         is_plain = is_plain && memchr(plain, word.data[i], sizeof(plain) - 1) != NULL;
     }
-    buf_append_str(out, is_plain ? "" : "'");
+    bool needs_escapes = !is_printable(word);
+    buf_append_str(out, is_plain ? "" : needs_escapes ? "$'" : "'");
     for (size_t i = 0; i < word.len; i++) {
-        buf_append_slice(out, word.data[i] == '\'' ? SLICE("'\\''") : slice_of(word.data + i, 1));
+        uint8_t byte = word.data[i];
+        if (needs_escapes && (byte < ' ' || byte > '~' || byte == '\'' || byte == '\\')) {
+            buf_printf(out, "\\%03o", byte);
+        } else {
+            buf_append_slice(out, byte == '\'' ? SLICE("'\\''") : slice_of(&byte, 1));
+        }
     }
     buf_append_str(out, is_plain ? "" : "'");
 }
@@ -31,7 +53,7 @@ static bool is_listed(const char *const *names, const char *name)
 static size_t repeat_flag(const struct command_call *call, const char *const *words,
                           const char *const *omitted, struct buf *out)
 {
-    static const char *const secrets[] = {"password", "auth-jwt-token", NULL};
+    static const char *const secrets[] = {"password", "dest-password", "auth-jwt-token", NULL};
     struct slice name;
     struct slice value = slice_split(slice_str(words[0] + 2), '=', &name);
     const struct pflag *flag = pflag_find(call->flags, name);
@@ -39,7 +61,7 @@ static size_t repeat_flag(const struct command_call *call, const char *const *wo
     bool has_inline_value = strchr(words[0], '=') != NULL;
     bool has_separate_value = !has_inline_value && !pflag_value_optional(flag->spec);
     value = has_separate_value ? slice_str(words[1]) : value;
-    if (slice_eq_str(name, "user")) {
+    if (slice_eq_str(name, "user") || slice_eq_str(name, "dest-user")) {
         slice_split(value, ':', &value); /* drop the password of name:password */
     }
     if (!is_listed(omitted, flag->spec->name) && !is_listed(secrets, flag->spec->name)) {

@@ -6,7 +6,7 @@
 
 #include "cli/command.h"
 
-/* Appends a word, in quotes if a shell would interpret it. */
+/* Appends a word, in quotes if a shell would interpret it. Control characters become escapes within $'...'. */
 void command_quote(struct slice word, struct buf *out);
 
 /* Appends the command line of a call, without the flags that are named in `omitted` (up to NULL), and with the text

@@ -7,6 +7,7 @@
 #include "programs/common/outcome.h"
 #include "programs/common/output/hints.h"
 #include "programs/common/output/progress.h"
+#include "programs/common/output/readable.h"
 #include "storage/bolt/bolt_observer.h"
 
 #include <stdarg.h>
@@ -31,6 +32,8 @@ void ctl__flush(struct ctl *ctl)
     }
     write_out(ctl, TERMINAL_STDOUT, &ctl->out);
     hints_note_errors(ctl, buf_cstr(&ctl->err));
+    /* Messages quote names and paths, and the errors of servers do too. */
+    readable_escape(&ctl->err);
     write_out(ctl, TERMINAL_STDERR, &ctl->err);
 }
 

@@ -2,6 +2,7 @@
 
 #include "base/text/json_writer.h"
 #include "cli/environment.h"
+#include "programs/common/output/readable.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -25,8 +26,9 @@ struct outcome {
     const char *noun;         /* what a deletion removes, such as "key" */
     bool has_output;          /* Something was written to standard output. */
     bool is_json_lines;       /* see outcome_follow_lines() */
-    bool diverts_text;        /* Plain text goes to `diverted_text`, for the JSON field "report". */
-    bool has_changed;         /* A write was applied, or may have been. */
+    bool escapes_text; /* Plain text goes to standard output with its control characters escaped. */
+    bool diverts_text; /* Plain text goes to `diverted_text`, for the JSON field "report". */
+    bool has_changed;  /* A write was applied, or may have been. */
     bool are_omissions_accepted;
 };
 
@@ -120,11 +122,15 @@ void outcome_follow_lines(struct ctl *ctl)
 
 void outcome_report_prose(struct ctl *ctl)
 {
+    ctl->outcome->escapes_text = !outcome_is_json(ctl);
     ctl->outcome->diverts_text = outcome_is_json(ctl);
 }
 
 void outcome_on_output(struct ctl *ctl)
 {
+    if (ctl->outcome->escapes_text) {
+        readable_escape(&ctl->out);
+    }
     if (ctl->outcome->diverts_text) {
         buf_append_slice(&ctl->outcome->diverted_text, buf_slice(&ctl->out));
         buf_reset(&ctl->out);

@@ -77,7 +77,8 @@ struct json_writer *outcome_json(struct ctl *ctl);
 void outcome_list_changes(struct ctl *ctl, struct slice items);
 /* Declares that the output has one JSON object per line, so that any outcome but "complete" follows as another one. */
 void outcome_follow_lines(struct ctl *ctl);
-/* Declares that the output is plain text. With -w json, its lines go into the field "report" instead. */
+/* Declares that the output is plain text, whose control characters are escaped. With -w json, its lines go into
+ * the field "report" instead. */
 void outcome_report_prose(struct ctl *ctl);
 
 /* The remaining functions are for ctl.c. */

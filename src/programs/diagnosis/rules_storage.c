@@ -2,6 +2,8 @@
  * functions, and rules.h explains the terms and helpers. A "share" is a fraction from 0 to 1. */
 #include "programs/diagnosis/rules.h"
 
+#include "cli/command_repeat.h"
+
 #include <stdlib.h>
 
 #define DB_SIZE "etcd_mvcc_db_total_size_in_bytes"
@@ -719,7 +721,11 @@ void rule_backup(struct evaluation *e)
         rule_skip(e, NULL, "no --backup-dir was given");
         return;
     }
-    const char *status = arena_printf(e->arena, "etcdctl backup status %s", backup->directory);
+    struct buf quoted = {0};
+    command_quote(slice_str(backup->directory), &quoted);
+    const char *directory = text_of(e, buf_slice(&quoted));
+    const char *status = arena_printf(e->arena, "etcdctl backup status %s", directory);
+    buf_fini(&quoted);
     if (backup->problem != NULL) {
         rule_report_risk(e, SEVERITY_CRITICAL, NULL, "the backup is not current", backup->problem,
                          status);
@@ -735,6 +741,6 @@ void rule_backup(struct evaluation *e)
         rule_report_risk(
             e, SEVERITY_WARNING, NULL, "the backup has started a new timeline",
             "the cluster was restored or rebuilt within the last hour, and may have lost data",
-            arena_printf(e->arena, "etcdctl backup list %s", backup->directory));
+            arena_printf(e->arena, "etcdctl backup list %s", directory));
     }
 }

@@ -135,15 +135,23 @@ static int refuse_used_prefix(struct check *check)
 
 /* ---- the bar ----------------------------------------------------------------------------- */
 
+/* Returns to the start of the line, past ctl__flush(), which would escape the carriage return. */
+static struct buf *begin_bar(struct ctl *ctl)
+{
+    ctl__flush(ctl);
+    ctl->terminal->write(ctl->terminal->ctx, TERMINAL_STDERR, SLICE("\r"));
+    return &ctl->err;
+}
+
 static void draw_bar(void *ctx, uint64_t done, mono_ns since_start)
 {
     struct check *check = ctx;
-    struct buf *out = &check->ctl->err;
+    struct buf *out = begin_bar(check->ctl);
     uint64_t seconds = since_start / NS_PER_SEC;
     uint64_t now = check->counts_seconds ? seconds : done;
     now = now > check->bar_total ? check->bar_total : now;
     double share = 100 * (double)now / (double)check->bar_total;
-    buf_printf(out, "\r %llu / %llu  %6.2f%%", (unsigned long long)now,
+    buf_printf(out, " %llu / %llu  %6.2f%%", (unsigned long long)now,
                (unsigned long long)check->bar_total, share);
     if (now != check->bar_now) {
         check->bar_now = now;
@@ -162,9 +170,9 @@ static void draw_bar(void *ctx, uint64_t done, mono_ns since_start)
 
 static void finish_bar(struct check *check, mono_ns took)
 {
-    struct buf *out = &check->ctl->err;
+    struct buf *out = begin_bar(check->ctl);
     uint64_t seconds = (took + NS_PER_SEC / 2) / NS_PER_SEC;
-    buf_printf(out, "\r %llu / %llu  100.00%% ", (unsigned long long)check->bar_total,
+    buf_printf(out, " %llu / %llu  100.00%% ", (unsigned long long)check->bar_total,
                (unsigned long long)check->bar_total);
     go_format_duration((int64_t)(seconds * NS_PER_SEC), out);
     buf_append_byte(out, '\n');

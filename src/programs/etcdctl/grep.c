@@ -305,11 +305,9 @@ static void search_key(struct grep *grep, const Mvccpb__KeyValue *kv)
         print_key_summary(grep, kv, count);
         return;
     }
-    struct buf key = {0};
-    readable_line(pb_bytes(kv->key), ERROR_KEY_COLUMNS, &key);
     flush_and_end_progress(grep);
-    outcome_omit(grep->ctl, "cannot search all of %s: %s.", buf_cstr(&key), why.text);
-    buf_fini(&key);
+    outcome_omit(grep->ctl, "cannot search all of %s: %s.",
+                 readable_name(&grep->ctl->arena, pb_bytes(kv->key)), why.text);
     if (++grep->keys_too_costly == SKIPPED_MAX) {
         outcome_omit(grep->ctl, "the search has stopped after %d such keys.", SKIPPED_MAX);
     }

@@ -7,6 +7,7 @@
 #include "base/text/json_writer.h"
 #include "programs/common/members.h"
 #include "programs/common/outcome.h"
+#include "programs/common/output/readable.h"
 #include "programs/common/output/table.h"
 
 /* The default of --leader-priority. Priorities are shown only if some voter has a different one. */
@@ -91,7 +92,8 @@ static uint64_t lag_of(const struct health *health, const Etcdserverpb__StatusRe
 static void append_client_urls(const Etcdserverpb__Member *member, struct buf *out)
 {
     for (size_t i = 0; i < member->n_clienturls; i++) {
-        buf_printf(out, "%s%s", i == 0 ? "" : ",", member->clienturls[i]);
+        buf_append_str(out, i == 0 ? "" : ",");
+        readable_line(slice_str(member->clienturls[i]), SIZE_MAX, out);
     }
 }
 
@@ -99,7 +101,8 @@ static void print_member(struct ctl *ctl, const struct health *health,
                          const struct health_member *row)
 {
     const Etcdserverpb__Member *member = row->member;
-    buf_printf(&ctl->out, "%llx, %s, ", (unsigned long long)member->id, member->name);
+    buf_printf(&ctl->out, "%llx, %s, ", (unsigned long long)member->id,
+               readable_name(&ctl->arena, slice_str(member->name)));
     append_client_urls(member, &ctl->out);
     buf_printf(&ctl->out, ", %s", role_of(health, row));
     if (row->status != NULL) {
@@ -124,7 +127,7 @@ static void print_table(struct ctl *ctl, const struct members *members)
         buf_reset(&urls);
         append_client_urls(row->member, &urls);
         table_cellf(table, "%llx", (unsigned long long)row->member->id);
-        table_cell(table, slice_str(row->member->name));
+        table_cell(table, slice_str(readable_name(&ctl->arena, slice_str(row->member->name))));
         table_cell(table, buf_slice(&urls));
         table_cell(table, slice_str(role_of(health, row)));
         if (row->status != NULL) {

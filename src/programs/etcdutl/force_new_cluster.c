@@ -4,6 +4,7 @@
 
 #include "offline/incomplete.h"
 #include "programs/common/outcome.h"
+#include "programs/common/output/readable.h"
 
 #include <inttypes.h>
 
@@ -20,7 +21,8 @@ static const struct pflag_spec force_flags[] = {
 
 static const char *describe_member(struct ctl *ctl, const struct member *member)
 {
-    return arena_printf(&ctl->arena, "%" PRIx64 " (%s=%s)", member->id, member->name,
+    return arena_printf(&ctl->arena, "%" PRIx64 " (%s=%s)", member->id,
+                        readable_name(&ctl->arena, slice_str(member->name)),
                         member->peer_urls.count == 0 ? "" : member->peer_urls.urls[0]);
 }
 

@@ -71,7 +71,13 @@ static void print_details(const struct finding *finding, struct buf *out)
     append_headline(finding, &text);
     wrap_hanging("", "  ", buf_cstr(&text), out);
     findings_wrap("  ", finding->evidence, out);
-    wrap_hanging("  Run: ", "       ", finding->command, out);
+    if (strchr(finding->command, '\'') == NULL) {
+        wrap_hanging("  Run: ", "       ", finding->command, out);
+    } else { /* Wrapping would change the white space of a quoted argument. */
+        buf_append_str(out, "  Run: ");
+        readable_line(slice_str(finding->command), SIZE_MAX, out);
+        buf_append_byte(out, '\n');
+    }
     buf_printf(out, "  See: docs/%s\n", finding->manual);
     buf_fini(&text);
 }

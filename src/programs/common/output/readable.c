@@ -7,6 +7,8 @@
 #include "programs/common/output/width.h"
 #include "programs/decode/decode.h"
 
+#define NAME_COLUMNS 200
+
 /* Unicode's category Cc. It includes U+009B, which starts an escape sequence on many terminals. */
 static bool is_control(uint32_t rune)
 {
@@ -65,6 +67,15 @@ void readable_line(struct slice bytes, size_t columns, struct buf *out)
     buf_append_str(out, shown_len < bytes.len ? "…" : "");
 }
 
+const char *readable_name(struct arena *arena, struct slice name)
+{
+    struct buf line = {0};
+    readable_line(name, NAME_COLUMNS, &line);
+    const char *kept = arena_printf(arena, "%s", buf_cstr(&line));
+    buf_fini(&line);
+    return kept;
+}
+
 /* Appends the text, with an escape in JSON's or Go's syntax for each unsafe character. */
 static void append_escaped(struct slice text, bool is_json, struct buf *out)
 {
@@ -89,6 +100,14 @@ static void append_escaped(struct slice text, bool is_json, struct buf *out)
 void readable_text(struct slice bytes, struct buf *out)
 {
     append_escaped(bytes, false, out);
+}
+
+void readable_escape(struct buf *text)
+{
+    struct buf escaped = {0};
+    readable_text(buf_slice(text), &escaped);
+    buf_fini(text);
+    *text = escaped;
 }
 
 void readable_member(struct json_writer *json, const char *name, struct slice bytes)

@@ -13,6 +13,7 @@
 #include "programs/backup_service/backup_service.h"
 #include "programs/common/ctl.h"
 #include "programs/common/input/time_text.h"
+#include "programs/common/output/readable.h"
 #include "programs/common/restore_point.h"
 
 #include "programs/etcdctl/backup/backup_commands.h"
@@ -384,7 +385,9 @@ static void show_status(struct backup_dir *backup_dir, struct buf *out)
         buf_append_str(out, "warning:    " BACKUP_V2_WARNING "\n");
     }
     for (size_t i = 0; i < status->trouble_count; i++) {
-        buf_printf(out, "trouble:    %s\n", status->troubles[i]);
+        buf_append_str(out, "trouble:    ");
+        readable_line(slice_str(status->troubles[i]), SIZE_MAX, out);
+        buf_append_byte(out, '\n');
     }
 }
 

@@ -12,6 +12,7 @@
 #include "base/text/gotext.h"
 #include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
+#include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
 
 #include <inttypes.h>
@@ -148,6 +149,11 @@ static bool is_same_key(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
            a->version == b->version;
 }
 
+static const char *name_of(const struct compare *compare, const Etcdserverpb__Member *member)
+{
+    return readable_name(&compare->ctl->arena, slice_str(member->name));
+}
+
 /* Fails with the first key in which two pages differ. */
 static FALLIBLE compare_pages(struct compare *compare, const Etcdserverpb__RangeResponse *a,
                               const Etcdserverpb__RangeResponse *b)
@@ -165,7 +171,7 @@ static FALLIBLE compare_pages(struct compare *compare, const Etcdserverpb__Range
     struct buf key = {0};
     go_quote(pb_bytes((is_in_a ? a : b)->kvs[i]->key), &key);
     errf(&compare->why, ERR_CORRUPT, "at revision %" PRId64 ", it differs from %s in the key %s",
-         compare->revision, compare->reference.member->name, buf_cstr(&key));
+         compare->revision, name_of(compare, compare->reference.member), buf_cstr(&key));
     buf_fini(&key);
     return ERR_CORRUPT;
 }
@@ -215,7 +221,7 @@ static FALLIBLE compare_keys(struct compare *compare, const struct member_conn *
 static FALLIBLE check_leader(struct compare *compare, struct client *client)
 {
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    const char *name = compare->reference.member->name;
+    const char *name = name_of(compare, compare->reference.member);
     struct ctl_rpc rpc = {.method = METHOD_STATUS, .request = &request};
     bool is_member = false;
     TRY(call_with_retry(compare, client, &rpc));
@@ -252,7 +258,7 @@ static FALLIBLE await_revision(struct compare *compare, const struct member_conn
                ? ERR_OK
                : errf(&compare->why, ERR_INVALID,
                       "it is at revision %" PRId64 ", but %s is at %" PRId64, revision,
-                      compare->reference.member->name, reference_revision);
+                      name_of(compare, compare->reference.member), reference_revision);
 }
 
 static FALLIBLE compare_member(struct compare *compare, struct member_conn *other)
@@ -271,7 +277,7 @@ static FALLIBLE compare_member(struct compare *compare, struct member_conn *othe
     return are_comparable
                ? errf(&compare->why, ERR_CORRUPT,
                       "it has the same keys as %s, but the hash of their history differs",
-                      compare->reference.member->name)
+                      name_of(compare, compare->reference.member))
                : ERR_OK;
 }
 
@@ -294,7 +300,7 @@ static FALLIBLE check_endpoint(struct compare *compare, const char *endpoint,
 static int fail_member(struct compare *compare, const Etcdserverpb__Member *member)
 {
     return ctl__fail(compare->ctl, CTL_ERROR, "member %" PRIx64 " (%s): %s", member->id,
-                     member->name, compare->why.text);
+                     name_of(compare, member), compare->why.text);
 }
 
 static int compare_all(struct compare *compare)
