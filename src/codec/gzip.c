@@ -56,6 +56,19 @@ FALLIBLE gzip_decode(struct slice in, size_t limit, struct buf *out)
     return err;
 }
 
+FALLIBLE gzip_decode_raw(struct slice in, size_t limit, struct buf *out)
+{
+    if (in.len > UINT32_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    z_stream z = {.zalloc = z_alloc, .zfree = z_free};
+    int rv = inflateInit2(&z, -MAX_WBITS);
+    ASSERT(rv == Z_OK);
+    enum err err = member_decode(&z, &in, limit, out);
+    inflateEnd(&z);
+    return err == ERR_OK && in.len > 0 ? ERR_CORRUPT : err;
+}
+
 /* Deflate; the flags FHCRC and FEXTRA; no time; an unknown operating system. */
 #define FIELD_HEADER GZIP_MAGIC "\x08\x06\0\0\0\0\0\xff"
 enum { EXTRA_LEN_AT = 10, FIELD_ID_AT = 12, FIELD_LEN_AT = 14, FIELD_DATA_AT = 16 };

@@ -14,6 +14,8 @@
  * ERR_EOF        it ends early
  * ERR_TOO_LARGE  the content has more than `limit` bytes; `out` never grew beyond that */
 FALLIBLE gzip_decode(struct slice in, size_t limit, struct buf *out);
+/* The same for one DEFLATE stream (RFC 1951) without gzip's header and trailer. */
+FALLIBLE gzip_decode_raw(struct slice in, size_t limit, struct buf *out);
 
 enum gzip_effort {
     GZIP_SMALL, /* some 70 MB/s of JSON */

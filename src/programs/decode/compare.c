@@ -35,7 +35,7 @@ static const char *choose_note(const struct comparison *comparison, const struct
 {
     const struct line_diff *lines = &comparison->lines;
     if (slice_eq(old->value, new->value)) {
-        return "";
+        return "Only the compression changed.";
     }
     if (comparison->result.is_truncated) {
         return "The values are too large to compare completely.";
@@ -74,8 +74,6 @@ void comparison_init(struct comparison *comparison, struct slice key, struct sli
     *comparison = (struct comparison){0};
     write_side(&before, options, &comparison->old_text);
     write_side(&after, options, &comparison->new_text);
-    decode__fini(&before);
-    decode__fini(&after);
     line_diff_init(&comparison->lines, buf_slice(&comparison->old_text),
                    buf_slice(&comparison->new_text));
     comparison->result = (struct decode_result){
@@ -84,7 +82,9 @@ void comparison_init(struct comparison *comparison, struct slice key, struct sli
         .is_truncated = before.result.is_truncated || after.result.is_truncated ||
                         comparison->lines.is_truncated,
     };
-    comparison->note = choose_note(comparison, &before, &after);
+    comparison->note = slice_eq(old, new) ? "" : choose_note(comparison, &before, &after);
+    decode__fini(&before);
+    decode__fini(&after);
 }
 
 void comparison_fini(struct comparison *comparison)

@@ -7,6 +7,7 @@
 
 #include "base/text/gotext.h"
 #include "base/text/utf8.h"
+#include "programs/decode/compression.h"
 
 #define ENCRYPTED_MAGIC SLICE("k8s:enc:")
 #define LABEL_LEN_MAX 128
@@ -16,12 +17,16 @@ static_assert(DECODE_TEXT_MAX == 16 << 20, "TRUNCATED states the limit");
 
 /* ---- recognizing ----------------------------------------------------------------------------- */
 
-void decode__parse_raw(struct document *document, struct slice value)
+static enum decode_kind raw_kind_of(struct slice value)
 {
     bool is_text =
         value.len == 0 || (memchr(value.data, 0, value.len) == NULL && utf8_valid(value));
-    *document =
-        (struct document){.value = value, .result.kind = is_text ? DECODE_TEXT : DECODE_BINARY};
+    return is_text ? DECODE_TEXT : DECODE_BINARY;
+}
+
+void decode__parse_raw(struct document *document, struct slice value)
+{
+    *document = (struct document){.value = value, .result.kind = raw_kind_of(value)};
     arena_init(&document->tree.arena);
 }
 
@@ -76,7 +81,12 @@ void decode__parse(struct document *document, struct slice key, struct slice val
                    struct decode_options options)
 {
     struct decode_result *result = &document->result;
-    decode__parse_raw(document, value);
+    *document = (struct document){0};
+    arena_init(&document->tree.arena);
+    const char *problem = compression_unwrap(&document->tree.arena, &value);
+    document->comment = problem;
+    document->value = value;
+    result->kind = raw_kind_of(value);
     if (slice_starts(value, ENCRYPTED_MAGIC)) {
         result->kind = DECODE_ENCRYPTED;
         return;
@@ -92,7 +102,8 @@ void decode__parse(struct document *document, struct slice key, struct slice val
     if (!is_parsed && secrets_is_suspected(key, value)) {
         document->root = tree_node(&document->tree, NODE_BINARY, value);
         document->root->mask = SECRETS_MASK;
-        document->comment = "this value may contain a Secret and cannot be parsed";
+        document->comment =
+            problem != nullptr ? problem : "this value may contain a Secret and cannot be parsed";
         result->is_masked = true;
     } else if (root != NULL) {
         result->is_masked = secrets_mask(root, is_secret(key, root));

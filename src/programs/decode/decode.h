@@ -5,6 +5,8 @@
  * decode_is_control() character except newlines and tabs. DECODE_TEXT is the value itself, so a
  * terminal needs programs/common/output/readable.h for it.
  *
+ * A value that Kubernetes has compressed is treated as its content.
+ *
  * Decoding cannot fail: malformed input is shown as a simpler kind, after a comment line that names
  * the problem. A value that may be a Secret and cannot be parsed is masked as a whole.
  *

@@ -1,12 +1,14 @@
 /* Property: decoded text is bounded UTF-8 without control characters, libyaml reads what is meant to
  * be YAML, and show_secrets matters only if something was masked. A value compared with a changed
- * copy has runs that yield both texts, and a changed line or a note. */
+ * copy has runs that yield both texts, and a changed line or a note. A compressed value gets a valid checksum first. */
 #include "programs/decode/decode.h"
 
+#include "base/digest.h"
 #include "base/text/utf8.h"
 #include "codec/json/gojson.h"
 #include "codec/yaml.h"
 #include "programs/decode/compare.h"
+#include "programs/decode/compression.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -69,7 +71,12 @@ static void check_difference(struct slice old, struct slice new)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct slice value = slice_of(data, size);
+    struct buf input = {0};
+    buf_append(&input, data, size);
+    struct slice value = buf_slice(&input);
+    if (size >= 9 && slice_starts(value, COMPRESSION_MAGIC)) {
+        put_le32(input.data + 5, crc32c(crc32c(0, data, 5), data + 9, size - 9));
+    }
     struct buf masked = {0};
     struct buf shown = {0};
     struct buf changed = {0};
@@ -88,6 +95,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     check_difference(value, buf_slice(&changed));
     check_difference(slice_of(data, size / 2), slice_skip(value, size / 2));
+    buf_fini(&input);
     buf_fini(&masked);
     buf_fini(&shown);
     buf_fini(&changed);

@@ -6,7 +6,7 @@
 #include "programs/decode/tree.h"
 
 struct document {
-    struct slice value; /* borrowed */
+    struct slice value; /* borrowed, or decompressed into the tree's arena */
     struct decode_result result;
     const char *comment; /* the first line of the text, without "# "; may be NULL */
     struct tree tree;

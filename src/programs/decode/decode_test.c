@@ -1,5 +1,7 @@
 #include "programs/decode/decode.h"
 
+#include "base/digest.h"
+#include "codec/gzip.h"
 #include "codec/proto/pbwire.h"
 #include "programs/decode/compare.h"
 
@@ -65,6 +67,58 @@ TEST(decode, encrypted_values_name_their_provider)
            "<encrypted by Kubernetes: provider kms v2, plugin vault, 1 bytes>\n");
     expect(SLICE("k8s:enc:\x1b:"), DECODE_ENCRYPTED,
            "<encrypted by Kubernetes: provider unknown unknown, key unknown, 2 bytes>\n");
+}
+
+/* Sets `out` to Kubernetes' frame for `object`. Any algorithm but 0 gets the length `len` and DEFLATE. */
+static struct slice frame(uint8_t algorithm, struct slice object, uint64_t len, struct buf *out)
+{
+    struct buf gzip = {0};
+    buf_reset(out);
+    buf_append_slice(out, SLICE("\0k8s\0\0\0\0\0"));
+    out->data[4] = algorithm;
+    if (algorithm != 0) {
+        gzip_encode(object, &gzip);
+        pbwire_put_varint(buf_extend(out, pbwire_varint_size(len)), len);
+        object = slice_of(gzip.data + 10, gzip.len - 18);
+    }
+    buf_append_slice(out, object);
+    put_le32(out->data + 5, crc32c(crc32c(0, out->data, 5), out->data + 9, out->len - 9));
+    buf_fini(&gzip);
+    return buf_slice(out);
+}
+
+TEST(decode, a_compressed_object_reads_like_its_content)
+{
+    const struct slice secret = SLICE(JSON_SECRET "\"data\":{\"a\":\"" PASSWORD_BASE64 "\"}}");
+    struct buf value = {0};
+    for (uint8_t algorithm = 0; algorithm < 2; algorithm++) {
+        struct comparison comparison;
+        expect(frame(algorithm, secret, secret.len, &value), DECODE_KUBERNETES,
+               "apiVersion: v1\ndata:\n  a: <masked>\nkind: Secret\n");
+        comparison_init(&comparison, SLICE_EMPTY, secret, buf_slice(&value),
+                        (struct compare_options){0});
+        assert_string_equal(comparison.note, "Only the compression changed.");
+        comparison_fini(&comparison);
+    }
+    buf_fini(&value);
+}
+
+TEST(decode, a_compressed_object_is_inflated_only_if_it_is_intact_and_small)
+{
+    static const char corrupt[] = "# the compressed Kubernetes object is corrupt\n<masked>\n";
+    const struct slice object = SLICE("{\"kind\":\"Pod\"}");
+    struct buf value = {0};
+    expect(frame(1, object, object.len - 1, &value), DECODE_KUBERNETES, corrupt);
+    expect(frame(1, object, object.len + 1, &value), DECODE_KUBERNETES, corrupt);
+    expect(frame(1, object, UINT64_MAX, &value), DECODE_KUBERNETES,
+           "# the compressed Kubernetes object exceeds 4 MiB\n<masked>\n");
+    expect(frame(2, object, object.len, &value), DECODE_KUBERNETES,
+           "# the Kubernetes object is compressed with an unknown algorithm\n<masked>\n");
+    frame(0, object, 0, &value);
+    for (size_t len = 4; len < value.len; len++) {
+        expect(slice_of(value.data, len), DECODE_KUBERNETES, corrupt);
+    }
+    buf_fini(&value);
 }
 
 TEST(decode, zero_is_omitted_unless_the_field_is_a_pointer)

@@ -2,6 +2,7 @@
 decode_lib = static_library('decode', files(
   'cbor.c',
   'compare.c',
+  'compression.c',
   'decode.c',
   'json.c',
   'line_diff.c',

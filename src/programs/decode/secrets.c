@@ -7,6 +7,7 @@
 
 #include "base/digest.h"
 #include "base/text/gotext.h"
+#include "programs/decode/compression.h"
 
 /* Shorter entries, such as "1" or "true", occur in annotations by chance. */
 #define SEARCHED_ENTRY_LEN_MIN 6
@@ -55,7 +56,8 @@ bool secrets_is_key(struct slice key)
 /* Returns true if a value that could not be parsed may be, or contain, a Secret. */
 bool secrets_is_suspected(struct slice key, struct slice value)
 {
-    if (secrets_is_key(key)) {
+    /* A compressed value that could not be read does not show its kind. */
+    if (secrets_is_key(key) || slice_starts(value, COMPRESSION_MAGIC)) {
         return true;
     }
     if (slice_starts(value, PROTOBUF_MAGIC) || slice_starts(value, CBOR_MAGIC)) {

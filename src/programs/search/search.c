@@ -12,6 +12,7 @@
 #include "programs/search/search.h"
 
 #include "base/text/utf8.h"
+#include "programs/decode/compression.h"
 #include "programs/decode/decode.h"
 
 /* Each byte of a value adds this to the key's work budget. */
@@ -21,12 +22,14 @@ FALLIBLE search_init(struct search *search, const struct search_options *options
                      struct errbuf *why)
 {
     *search = (struct search){.options = *options};
+    arena_init(&search->arena);
     return matcher_new(&options->matcher, &search->matcher, why);
 }
 
 void search_fini(struct search *search)
 {
     matcher_free(&search->matcher);
+    arena_fini(&search->arena);
     buf_fini(&search->decoded);
     buf_fini(&search->labeled_line);
 }
@@ -38,7 +41,8 @@ void search_begin(struct search *search, struct slice key, struct slice value)
     search->checked_text = search->unread = SLICE_EMPTY;
     search->next_line_number = search->options.in_keys ? 0 : 1;
     search->budget = SEARCH_KEY_WORK_MAX;
-    search->is_truncated = search->is_decoded = false;
+    search->is_decoded = false;
+    search->problem = nullptr;
     search->is_masked = search->is_encrypted = false;
 }
 
@@ -48,6 +52,13 @@ static void load_value(struct search *search)
     const struct decode_options options = {.show_secrets = search->options.show_secrets,
                                            .with_raw_text = true};
     buf_reset(&search->decoded);
+    arena_reset(&search->arena);
+    if (!search->options.is_raw) {
+        search->problem = compression_unwrap(&search->arena, &search->value);
+    }
+    if (search->problem != nullptr) {
+        return;
+    }
     struct decode_result result =
         decode_value(search->key, search->value, options, &search->decoded);
     bool is_object = result.kind == DECODE_KUBERNETES || result.kind == DECODE_PROTOBUF;
@@ -56,7 +67,10 @@ static void load_value(struct search *search)
     search->is_encrypted = result.kind == DECODE_ENCRYPTED;
     search->checked_text = search->unread =
         search->is_decoded ? buf_slice(&search->decoded) : search->value;
-    search->is_truncated = search->is_decoded && result.is_truncated;
+    if (search->is_decoded && result.is_truncated) {
+        search->problem =
+            "the key's decoded value is too large, so only its beginning was searched";
+    }
     search->budget += WORK_PER_BYTE * search->checked_text.len;
 }
 
@@ -156,10 +170,9 @@ FALLIBLE search_next(struct search *search, struct search_hit *out, struct errbu
             return ERR_OK;
         }
     }
-    return search->is_truncated ? errf(why, ERR_TOO_LARGE,
-                                       "matches may be missing: the key's decoded value is too "
-                                       "large, so only its beginning was searched")
-                                : ERR_EOF;
+    return search->problem == nullptr
+               ? ERR_EOF
+               : errf(why, ERR_TOO_LARGE, "matches may be missing: %s", search->problem);
 }
 
 bool search_is_binary(const struct search *search)

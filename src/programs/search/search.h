@@ -12,6 +12,7 @@
 #ifndef SEARCH_SEARCH_H
 #define SEARCH_SEARCH_H
 
+#include "base/mem.h"
 #include "programs/search/matcher.h"
 
 /* One key may take this much work (programs/search/matcher.h), plus an allowance for its length that no linear
@@ -43,6 +44,8 @@ struct search {
     struct matcher *matcher;
     struct slice key;
     struct slice value;
+    struct arena arena;           /* holds `value` if it was compressed */
+    const char *problem;          /* why the value cannot be searched completely, or NULL */
     struct buf decoded;           /* the output of decode_value() */
     bool is_decoded;              /* `decoded` is searched instead of `value`. */
     struct search_hit plain_line; /* the last line without a marker; see search.c */
@@ -54,7 +57,6 @@ struct search {
     struct slice unread;       /* the lines of the value that remain to be searched */
     uint64_t next_line_number; /* of the next plain line; 0: the key name is next */
     uint64_t budget;           /* the work that this key may still take */
-    bool is_truncated;         /* `decoded` lacks the end of the value. */
 };
 
 /* The errors are those of matcher_new(). search_fini() is safe after an error. */

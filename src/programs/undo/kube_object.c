@@ -6,6 +6,7 @@
 
 #include "codec/json/json.h"
 #include "codec/proto/pbwire.h"
+#include "programs/decode/compression.h"
 #include "programs/decode/metadata.h"
 
 #include <inttypes.h>
@@ -191,6 +192,9 @@ static void on_cbor_field(void *ctx, enum metadata_field field, struct slice tex
 bool kube_object_read(struct arena *arena, struct slice value, struct kube_object *out)
 {
     *out = (struct kube_object){0};
+    if (compression_unwrap(arena, &value) != nullptr) {
+        return false;
+    }
     bool is_object =
         slice_starts(value, PROTOBUF_MAGIC)
             ? read_protobuf(arena, slice_skip(value, PROTOBUF_MAGIC.len), out)
@@ -209,7 +213,7 @@ bool kube_object_is_terminating(struct slice value)
     struct kube_object object;
     struct arena arena;
     /* JSON and CBOR spell out the field's name, so most values need no parsing. */
-    if (!slice_starts(value, PROTOBUF_MAGIC) &&
+    if (!slice_starts(value, PROTOBUF_MAGIC) && !slice_starts(value, COMPRESSION_MAGIC) &&
         (value.len == 0 || memmem(value.data, value.len, field.data, field.len) == NULL)) {
         return false;
     }

@@ -1,5 +1,7 @@
 #include "programs/undo/kube_object.h"
 
+#include "base/digest.h"
+
 #include "unit.h"
 
 static void expect_service(struct slice value)
@@ -28,6 +30,16 @@ TEST(kube_object, protobuf_and_json_give_the_same_fields)
     expect_service(SLICE("{\"apiVersion\":\"v1\",\"kind\":\"Service\",\"metadata\":{\"uid\":\"u\","
                          "\"deletionTimestamp\":\"now\",\"ownerReferences\":[{\"uid\":\"o\"}]},"
                          "\"spec\":{\"clusterIP\":\"::1\",\"ports\":[{\"nodePort\":80},{}]}}"));
+}
+
+TEST(kube_object, a_compressed_object_gives_the_same_fields)
+{
+    uint8_t frame[] = "\0k8s\0CRC!k8s\0"
+                      "\x0a\x09\x12\x07Service\x12\x17"
+                      "\x0a\x0a\x2a\x01u\x4a\x00\x6a\x03\x22\x01o"
+                      "\x12\x09\x1a\x03::1\x0a\x02\x28\x50";
+    put_le32(frame + 5, crc32c(crc32c(0, frame, 5), frame + 9, sizeof(frame) - 10));
+    expect_service(slice_of(frame, sizeof(frame) - 1));
 }
 
 TEST(kube_object, only_the_metadata_of_an_object_marks_a_deletion)

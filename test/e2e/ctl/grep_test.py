@@ -7,6 +7,7 @@ import random
 import signal
 import subprocess
 import threading
+import zlib
 
 from harness import (ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, long_tier, memory_within, pick_seed, run, scratch,
                      test, wait_until, which)
@@ -166,6 +167,30 @@ def kubernetes_objects_are_decoded_and_secrets_do_not_match():
     with Ui(server.url) as ui:
         equal([len(keys_of(search(ui, pattern="hunter2", show_secrets=shown))) for shown in (False, True)], [1, 2])
         equal([len(keys_of(search(ui, pattern=either, regex=True, show_secrets=shown))) for shown in (False, True)], [1, 2])
+    server.stop()
+
+
+def compressed(plain, algorithm=1):
+    packer = zlib.compressobj(wbits=-15)
+    head, length = b"\0k8s" + bytes([algorithm]), field(1, plain)[1:-len(plain)]
+    body, crc = length + packer.compress(plain) + packer.flush(), 0xffffffff
+    for byte in head + body:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82f63b78 * (crc & 1)
+    return head + (crc ^ 0xffffffff).to_bytes(4, "little") + body
+
+
+@test
+def compressed_objects_are_searched_or_make_the_result_partial():
+    data = field(2, field(1, "password") + field(2, "hunter2"))
+    server = filled([(b"a/map", compressed(kubernetes_object("ConfigMap", data))), (b"a/json", compressed(b'{"password":"hunter2"}')),
+                     (b"b/secret", compressed(kubernetes_object("Secret", data))), (b"c/newer", compressed(b"hunter2", 2)),
+                     (b"d/bomb", compressed(b"hunter2" * 1_000_000))])
+    equal(grep(server, "hunter2", "a/"), (0, 'a/json:{"password":"hunter2"}\na/map:  password: hunter2\n', ""))
+    for prefix, cause in ("b/", "--show-secrets"), ("c/", "unknown algorithm"), ("d/", "exceeds 4 MiB"):
+        status, out, errors = grep(server, "hunter2", prefix)
+        equal((status, out, cause in errors), (7, "", True), errors)
     server.stop()
 
 

@@ -161,8 +161,8 @@ export function valuePreview(key, value) {
   if (value.startsWith('k8s:enc:')) {
     return '(encrypted Kubernetes object)';
   }
-  // This has to cover every value that src/programs/decode/secrets.c masks. The second prefix marks CBOR.
-  const isObject = value.startsWith('k8s\0') || value.startsWith('\xd9\xd9\xf7') ||
+  // This has to cover every value that src/programs/decode/secrets.c masks. The further prefixes mark CBOR and compression.
+  const isObject = value.startsWith('k8s\0') || value.startsWith('\xd9\xd9\xf7') || value.startsWith('\0k8s') ||
     /^\/(registry|kubernetes\.io)\/secrets\//.test(key) || /kind[\\"]*\s*:[\s\\"]*Secret/.test(value);
   return isObject ? '(Kubernetes object)' : previewNodes(value, PREVIEW_BYTES);
 }
