@@ -4,6 +4,7 @@
 #include "codec/json/gojson.h"
 #include "codec/proto/pb.h"
 #include "programs/common/input/records.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
@@ -14,7 +15,7 @@
 
 static const struct pflag_spec export_flags[] = {
     {"access", 0, PFLAG_BOOL, "false",
-     "print the users, roles, limits and quotas instead of keys, as YAML", NULL},
+     "print the users, roles, limits and quotas instead of keys, as YAML or with -w json", NULL},
     READ_SOURCE_FLAGS,
     {"details", 0, PFLAG_BOOL, "false", "also print revisions and versions", NULL},
     {"values-as-json", 0, PFLAG_BOOL, "false",
@@ -205,6 +206,10 @@ static int export_run(const struct command_call *call)
                             .embeds_json_values = pflag_bool(call->flags, "values-as-json"),
                             .prints_details = pflag_bool(call->flags, "details")};
     int64_t revision = pflag_i64(call->flags, "rev");
+    /* The environment is not applied yet, so --yaml overrides ETCDCTL_WRITE_OUT. */
+    if (export.is_yaml && pflag_changed(call->flags, "write-out") && outcome_is_json(ctl)) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--yaml cannot be combined with -w json");
+    }
     if (pflag_bool(call->flags, "access")) {
         return access_export_run(call);
     }

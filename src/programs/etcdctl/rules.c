@@ -16,7 +16,9 @@
 #include <inttypes.h>
 
 #define NOT_SUPPORTED "runs upstream etcd, and does not enforce limits or quotas"
-#define KEY_COLUMNS 200
+/* Tenants are isolated while their quotas sum to at most this part of the database: PROMISED_SUM in
+ * api/limits/shares.c. */
+#define PROMISED_DIVISOR 8
 
 static const Etcdcpb__RulesRequest rules_request = ETCDCPB__RULES_REQUEST__INIT;
 
@@ -156,20 +158,17 @@ static void check_member_enforces(struct ctl *ctl, const Etcdserverpb__Member *m
         enforcement->rules = enforcement->rules != NULL ? enforcement->rules : rpc.reply;
         return;
     }
-    struct buf name = {0};
-    buf_printf(&name, "member %" PRIx64 " (", member->id);
-    readable_line(slice_str(member->name), KEY_COLUMNS, &name);
-    buf_append_byte(&name, ')');
+    const char *name = arena_printf(&ctl->arena, "member %" PRIx64 " (%s)", member->id,
+                                    readable_name(&ctl->arena, slice_str(member->name)));
     if (rpc.status != GRPC_UNIMPLEMENTED) {
         /* The rules are replicated, so a member that is down has them when it serves clients again. */
-        outcome_note(ctl, "%s has not confirmed that it enforces limits and quotas: %s",
-                     buf_cstr(&name), rpc.error);
+        outcome_note(ctl, "%s has not confirmed that it enforces limits and quotas: %s", name,
+                     rpc.error);
     } else if (enforcement->is_required) {
-        outcome_omit(ctl, "%s " NOT_SUPPORTED, buf_cstr(&name));
+        outcome_omit(ctl, "%s " NOT_SUPPORTED, name);
     } else {
-        outcome_note(ctl, "%s " NOT_SUPPORTED, buf_cstr(&name));
+        outcome_note(ctl, "%s " NOT_SUPPORTED, name);
     }
-    buf_fini(&name);
 }
 
 /* Queries each member except the one whose rules are already known. A member that is down takes --command-timeout. */
@@ -211,6 +210,61 @@ const Etcdcpb__RuleStatus *ctl__rule_status(const Etcdcpb__RulesResponse *rules,
         }
     }
     return NULL;
+}
+
+/* ---- notes ----------------------------------------------------------------------------------- */
+
+void ctl__rule_note_unknown_user(struct ctl *ctl, const struct rule *rule)
+{
+    outcome_note(ctl,
+                 "%s does not exist; the rule matches only a client certificate or a v2 user of "
+                 "that name",
+                 name_of(ctl, rule));
+}
+
+uint64_t ctl__rule_reserved_bytes(const struct rule *rule)
+{
+    bool has_share = rule_has(rule, RULE_MAX_BYTES) && !rule->is_report_only;
+    return has_share ? MIN(rule->max[RULE_MAX_BYTES], UINT64_C(1) << 50) : 0;
+}
+
+void ctl__rule_note_overcommitment(struct ctl *ctl, uint64_t sum)
+{
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    struct ctl_rpc rpc = {
+        .method = METHOD_STATUS, .request = &request, .deadline = ctl__deadline(ctl)};
+    if (sum == 0) {
+        return;
+    }
+    int64_t capacity = ctl__call(ctl, ctl->client, &rpc)
+                           ? ((const Etcdserverpb__StatusResponse *)rpc.reply)->dbsizequota
+                           : 0;
+    if (capacity <= 0) {
+        outcome_note(ctl, "cannot check whether the quotas are overcommitted: %s",
+                     rpc.reply == nullptr ? rpc.error
+                                          : "the endpoint does not report its own quota");
+    } else if (sum > (uint64_t)capacity / PROMISED_DIVISOR) {
+        outcome_note(ctl,
+                     "the quotas are overcommitted, so one tenant can stop the others: they sum to "
+                     "%" PRIu64 " bytes, more than an eighth of --quota-backend-bytes=%" PRId64,
+                     sum, capacity);
+    }
+}
+
+/* Does the same for the active rules, which may be NULL. */
+static void note_active_overcommitment(struct ctl *ctl, const Etcdcpb__RulesResponse *active)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; active != nullptr && i < active->n_rules; i++) {
+        struct rule rule;
+        struct errbuf why;
+        /* Only quotas come with their bounds. */
+        if (rule_parse(pb_bytes(active->rules[i]->key), pb_bytes(active->rules[i]->value), 0, &rule,
+                       &why) == ERR_OK) {
+            sum += ctl__rule_reserved_bytes(&rule);
+        }
+    }
+    ctl__rule_note_overcommitment(ctl, sum);
 }
 
 /* ---- set and del ----------------------------------------------------------------------------- */
@@ -326,10 +380,7 @@ static void warn_about_subject(struct ctl *ctl, const struct rule *rule)
                          : "`limit set default` limits every client");
     } else if (rule->scope == RULE_USER && !ctl__call(ctl, ctl->client, &rpc) &&
                strstr(rpc.error, "user name not found") != NULL) {
-        outcome_note(ctl,
-                     "%s does not exist; the rule matches only a client certificate or a v2 "
-                     "user of that name",
-                     name_of(ctl, rule));
+        ctl__rule_note_unknown_user(ctl, rule);
     }
 }
 
@@ -361,6 +412,7 @@ static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__K
             "the rule was stored, but no member confirms it; if the endpoint is a gRPC "
             "proxy with --namespace, delete the rule there and connect to a member");
     }
+    note_active_overcommitment(ctl, rule->scope == RULE_QUOTA ? active : nullptr);
     if (outcome_is_json(ctl)) {
         write_json(rule, mode_of(rule, status), status, json_slot(outcome_json(ctl), "rule"));
         add_stored_rule_json(ctl, "replaced", previous);
@@ -510,10 +562,8 @@ static void list_stored(struct listing *listing, const Etcdserverpb__RangeRespon
             continue;
         }
         if (parse_stored(stored->kvs[i], &rule, &why) != ERR_OK) {
-            struct buf shown = {0};
-            readable_line(key, KEY_COLUMNS, &shown);
-            outcome_note(listing->ctl, "the key %s is ignored: %s", buf_cstr(&shown), why.text);
-            buf_fini(&shown);
+            outcome_note(listing->ctl, "the key %s is ignored: %s",
+                         readable_name(&listing->ctl->arena, key), why.text);
         } else if ((rule.scope == RULE_QUOTA) == lists_quotas) {
             (listing->table == NULL ? list_as_json : list_as_row)(
                 listing, &rule, ctl__rule_status(enforcement->rules, key));
@@ -575,6 +625,7 @@ static int read_rules_to_list(struct ctl *ctl, bool lists_quotas, struct enforce
     if (code == CTL_OK && (enforcement->rules == NULL || (*out)->n_kvs > 0)) {
         check_members_enforce(ctl, enforcement);
     }
+    note_active_overcommitment(ctl, code == CTL_OK && lists_quotas ? enforcement->rules : nullptr);
     return code;
 }
 

@@ -24,6 +24,13 @@ int ctl__rule_require_enforcement(struct ctl *ctl);
 /* Returns NULL unless a member has reported the rule with this key as active. `rules` may be NULL. */
 const Etcdcpb__RuleStatus *ctl__rule_status(const Etcdcpb__RulesResponse *rules, struct slice key);
 
+/* Notes that the user of a limit does not exist. */
+void ctl__rule_note_unknown_user(struct ctl *ctl, const struct rule *rule);
+/* Returns the bytes for which a rule gets a share of the database, clamped so that sums cannot overflow. */
+uint64_t ctl__rule_reserved_bytes(const struct rule *rule);
+/* Notes if quotas with this sum of reserved bytes no longer isolate their tenants. */
+void ctl__rule_note_overcommitment(struct ctl *ctl, uint64_t sum);
+
 /* For commands that copy keys. Returns true if `key` is a rule, and then prints a note unless *has_noted is set. */
 bool ctl__skips_rule(struct ctl *ctl, struct slice key, bool *has_noted);
 

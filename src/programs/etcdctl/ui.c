@@ -5,6 +5,7 @@
 #include "cli/environment.h"
 #include "codec/proto/pb.h"
 #include "programs/common/backup_read.h"
+#include "programs/common/outcome.h"
 #include "programs/common/read_source.h"
 #include "programs/common/scratch.h"
 #include "programs/ui/ui.h"
@@ -79,7 +80,13 @@ static int serve_until_interrupt(struct ctl *ctl, const struct command_call *cal
         return ctl__fail(ctl, err == ERR_INVALID ? CTL_BAD_ARGS : CTL_ERROR, "%s", why.text);
     }
     const bool *is_interrupted = ctl__catch_interrupt(ctl);
-    buf_printf(&ctl->out, "%s\n", ui_address(ui));
+    if (outcome_is_json(ctl)) {
+        struct json_writer json = json_begin_object(&ctl->out, JSON_ESCAPE_GO);
+        json_put_str(&json, "url", ui_address(ui));
+        json_end_line(&json);
+    } else {
+        buf_printf(&ctl->out, "%s\n", ui_address(ui));
+    }
     buf_append_str(&ctl->err,
                    "The URL is valid for one browser. Press Ctrl-C to stop the web UI.\n");
     if (!pflag_bool(call->flags, "no-open") && has_display(ctl)) {

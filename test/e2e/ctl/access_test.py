@@ -85,7 +85,13 @@ def a_mistake_in_the_file_changes_nothing():
                         (TEAM.replace("- user", "  user"), "unknown field"), (TEAM + TEAM, "is also on line"),
                         (TEAM + "  password: x\n", 'unknown field "password"'), (TEAM[:-1], "may be truncated"), ("", "empty"),
                         (whole[:whole.rindex("# end")], "truncated"), (RULES.replace("1MB", "lots"), "must be a size"),
-                        (TEAM.replace("key: shared", "key: b, range_end: a"), "range_end"), ("- key: a\n  value: b\n", "without --access")):
+                        (TEAM.replace("key: shared", "key: b, range_end: a"), "range_end"), ("- key: a\n  value: b\n", "without --access"),
+                        (TEAM.replace("key: shared", "from_key: yes"), "not a switch"), (TEAM.replace("key: shared", "from_key: 1"), "not a switch"),
+                        (TEAM.replace("key: shared", 'from_key: ""'), "key is empty"), (TEAM.replace("web/", "true"), "not a switch"),
+                        (TEAM.replace("user: web", "user: False"), "must be a string"), (TEAM.replace("[web]", "[~]"), "must be a string"),
+                        (RULES.replace("web/", '""'), "add all_keys"), (RULES.replace("web/", "web/\n  all_keys: true"), "must have the prefix"),
+                        ('[{"user": 7}]', "must be a string"), ('{"header": {}}', "an entry needs"),
+                        ("- {role: a, <<: {permisions: []}}\n", "unknown field")):
         refused(server, text, 3, error)
     refused(server, TEAM.replace("web/", '"web/*"'), 1, "not a wildcard")
     contains(ctl(server, ROOT, "import", stdin=TEAM, check=False)[2], "add --access")
@@ -96,6 +102,30 @@ def a_mistake_in_the_file_changes_nothing():
     equal(apply(server, TEAM, "--dry-run", "--exit-code")[0], 0)
     proxy = Proxy([server], "--namespace=ns/").start()
     equal(apply(proxy, RULES)[0], 7)
+
+
+@test
+def json_and_merge_keys_mean_the_same_as_plain_yaml():
+    server = secured()
+    text = """- role: !!binary AQ==
+  permissions: [&read {access: read, prefix: 007}, {<<: *read, prefix: "\U0001f600"}]
+- &user {user: no, roles: [!!binary AQ==], no_password: true}
+- {<<: *user, user: b}
+- {quota: "", all_keys: true, max_keys: 1000}
+"""
+    equal(apply(server, text)[0], 0)
+    whole, entries = export(server), json.loads(export(server, "-w", "json"))
+    equal(entries, [{"role": {"base64": "AQ=="}, "permissions": [{"access": "read", "prefix": prefix} for prefix in ("007", "\U0001f600")]},
+                    {"role": "root", "permissions": []},
+                    *({"user": user, "roles": [{"base64": "AQ=="}]} for user in ("b", "no")), {"user": "root", "roles": ["root"]},
+                    {"quota": "", "all_keys": True, "max_keys": 1000}])
+    for form in whole, json.dumps(entries, indent="\t"), "".join(map(json.dumps, entries)):
+        equal(apply(server, "[]", "--prune-all", "--max-deletes=9")[0], 0)
+        equal((apply(server, form)[0], export(server)), (0, whole), form)
+    equal(ctl(server, ROOT, "export", "--access", "--yaml", env={"ETCDCTL_WRITE_OUT": "json"})[1], whole)
+    contains(ctl(server, ROOT, "export", "--yaml", "-w", "json", check=False)[2], "cannot be combined")
+    for words in ("quota set a/ --max-bytes=1GB", "quota list"):
+        contains(ctl(server, ROOT, *words.split())[2], "overcommitted")
 
 
 @test
@@ -124,7 +154,7 @@ def random_file(draw):
     roles = {f"r{number}": {one: draw.choice(("read", "write", "readwrite")) for one in draw.sample(ranges, draw.randint(0, 3))}
              for number in draw.sample(range(4), 3)}
     users = {f"u{number}": draw.sample(sorted(roles), draw.randint(0, 2)) for number in range(3)}
-    text = "".join(f"- role: {role}\n  permissions:\n" + "".join(f"    - {{access: {kind}, {one}}}\n" for one, kind in granted.items())
+    text = "".join(f"- role: {role}\n  permissions:{'' if granted else ' []'}\n" + "".join(f"    - {{access: {kind}, {one}}}\n" for one, kind in granted.items())
                    for role, granted in roles.items())
     text += "".join(f"- user: {user}\n  roles: [{', '.join(held)}]\n" for user, held in users.items())
     return text, {user for user, held in users.items() if any("read" in kind for role in held for kind in roles[role].values())}
@@ -160,6 +190,10 @@ def upstream_gets_the_same_result():
             equal(export(theirs), export(ours), version)
             equal(apply(theirs, export(ours), "--prune-all", "--dry-run", "--exit-code")[0], 0, version)
         refused(theirs, RULES, 1, "does not enforce")
+        ctl(theirs, ROOT, "user", "add", "web:webpw")
+        refused(theirs, TEAM, 1, "deleting 1 item")
+        contains(apply(theirs, TEAM, "--max-deletes=1")[1], "- user web: password")
+        equal((apply(theirs, TEAM, "--dry-run", "--exit-code")[0], ctl(theirs, "--user=web:webpw", "get", "web/a", check=False)[0] == 0), (0, False))
 
         ctl(ours, ROOT, "user", "add", "ann:annpw")
         assert "$2" not in export(ours)
@@ -174,6 +208,10 @@ def upstream_gets_the_same_result():
             contains(export(theirs, "--with-secrets"), ann)
         contains(Client(theirs).call("/etcdserverpb.Auth/Authenticate", message(f1="ann", f2=""))[1], "authentication failed")
         for server in (ours, theirs):
+            ctl(server, ROOT, "auth", "disable")
+            errors = apply(server, "- user: ann\n  no_password: true\n", user="--user=")[2]
+            contains(errors, "has a password is not checked")
+            contains(errors, "every client may read")
             server.stop()
 
 
@@ -201,6 +239,14 @@ def a_backup_undoes_a_deletion():
     equal(export(server, "--with-secrets"), secrets)
     token_of(server, "ann")
     contains(ctl(server, ROOT, "export", "--access", "--rev=1", check=False)[2], "require --backup")
+
+
+@test
+def an_import_of_keys_drops_an_unknown_field_only_if_that_is_accepted():
+    server, text = Server().start(), '[{"key": "a", "value": "x", "ttl": 30}]'
+    for flags, wanted, value in ((), 1, ""), (("--dry-run",), 7, ""), (("--accept-partial",), 0, "x\n"):
+        status, _, errors = ctl(server, "import", *flags, stdin=text, check=False)
+        equal((status, '"ttl"' in errors, ctl(server, "get", "a", "--print-value-only")[1]), (wanted, True, value), errors)
 
 
 @test

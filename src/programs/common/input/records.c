@@ -1,4 +1,4 @@
-/* The rules that JSON and YAML input share: format detection, fields and base64. A "part" is the key or the value of
+/* The rules that JSON and YAML input share: format detection, fields, merge keys and base64. A "part" is the key or the value of
  * a record.
  *
  * Without --encoding, a record's layout decides how "key" and "value" are read:
@@ -19,7 +19,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define NAME_COLUMNS 40
+#define DROPPED_LEN_MAX 200 /* Further unknown fields are not named. */
+#define STANDARD_TAG_PREFIX "tag:yaml.org,2002:"
+/* The fields in which etcd and Consul describe a key, other than the key and the value. */
+#define ATTRIBUTES                                                                                 \
+    "create_revision, mod_revision, version, lease, flags, namespace, partition, "                 \
+    "CreateIndex, ModifyIndex, LockIndex, Session, Flags, Namespace, Partition"
 
 struct records *records_new(const char *name, enum records_encoding encoding,
                             text_input_read_fn *read, void *ctx)
@@ -43,6 +48,7 @@ void records_free(struct records **records)
     json_reader_fini(&(*records)->response);
     text_input_fini(&(*records)->input);
     buf_fini(&(*records)->text);
+    buf_fini(&(*records)->dropped);
     buf_fini(&(*records)->key.bytes);
     buf_fini(&(*records)->value.bytes);
     arena_fini(&(*records)->arena);
@@ -50,15 +56,16 @@ void records_free(struct records **records)
     *records = NULL;
 }
 
-FALLIBLE records__fail(struct records *records, uint64_t line, struct errbuf *why,
-                       const char *format, ...)
+FALLIBLE records_fail(struct records *records, uint64_t line, struct errbuf *why,
+                      const char *format, ...)
 {
+    struct errbuf problem;
     va_list args;
     va_start(args, format);
-    vsnprintf(why->text, sizeof(why->text), format, args);
+    vsnprintf(problem.text, sizeof(problem.text), format, args);
     va_end(args);
-    records->error_line = line;
-    return ERR_INVALID;
+    records->has_failed = true;
+    return errf(why, ERR_INVALID, "%s:%" PRIu64 ": %s", records->name, line, problem.text);
 }
 
 struct slice records__rest(const struct records *records)
@@ -70,96 +77,150 @@ FALLIBLE records__read_more(struct records *records, struct errbuf *why)
 {
     buf_consume(&records->text, records->pos);
     records->pos = 0;
-    if (records->text.len > RECORD_LEN_MAX) {
-        records->error_line = records->line;
-        return errf(why, ERR_TOO_LARGE,
-                    "an entry of the import file is larger than %zu MiB; split a range response "
-                    "with `jq -c '.kvs[]'`",
-                    RECORD_LEN_MAX >> 20);
-    }
-    enum err err = text_input_next(&records->input, &records->text, why);
-    if (err != ERR_OK) {
-        records->error_line = records->input.line;
-    }
-    return err;
+    bool is_too_large = records->text.len > RECORD_LEN_MAX;
+    enum err err = is_too_large
+                       ? errf(why, ERR_TOO_LARGE,
+                              "an entry of the import file is larger than %zu MiB; split a range "
+                              "response with `jq -c '.kvs[]'`",
+                              RECORD_LEN_MAX >> 20)
+                       : text_input_next(&records->input, &records->text, why);
+    records->has_failed = err != ERR_OK;
+    return err == ERR_OK ? ERR_OK
+                         : err_wrap(why, err, "%s:%" PRIu64, records->name,
+                                    is_too_large ? records->line : records->input.line);
 }
 
-bool records__has_field(const struct records *records, struct slice name)
+/* ---- fields ---------------------------------------------------------------------------------- */
+
+bool records_is_listed(struct slice name, const char *list)
 {
-    for (size_t i = 0; i < records->field_count; i++) {
-        if (slice_eq(records->fields[i], name)) {
+    struct slice each;
+    for (struct slice rest = slice_str(list); rest.len > 0;) {
+        rest = slice_split(rest, ',', &each);
+        if (slice_eq(name, slice_skip(each, each.data[0] == ' '))) {
             return true;
         }
     }
     return false;
 }
 
-static FALLIBLE remember_field(struct records *records, struct slice name, uint64_t line,
-                               struct errbuf *why)
+static bool has_name(const struct yaml_pair *pairs, size_t count, struct slice name)
 {
-    if (records__has_field(records, name)) {
-        struct buf shown = {0};
-        readable_line(name, NAME_COLUMNS, &shown);
-        enum err err = records__fail(
-            records, line, why, "duplicate field \"%s\"%s", buf_cstr(&shown),
-            records->format == RECORDS_YAML ? ": each record must start with \"- \"" : "");
-        buf_fini(&shown);
-        return err;
+    for (size_t i = 0; i < count; i++) {
+        if (slice_eq(pairs[i].key->text, name)) {
+            return true;
+        }
     }
-    if (records->field_count == RECORD_FIELDS_MAX) {
-        return records__fail(records, line, why,
-                             "an entry of the import file has more than %d fields",
-                             RECORD_FIELDS_MAX);
-    }
-    records->fields[records->field_count++] =
-        slice_of(arena_dup(&records->arena, name.data, name.len), name.len);
-    return ERR_OK;
+    return false;
 }
 
-FALLIBLE records__field(struct records *records, struct slice name, uint64_t line,
-                        struct records_part **out, struct errbuf *why)
+/* Adds a map's own fields to the *count in `pairs`, and then those of its merge key. The first map that has a field
+ * supplies it. */
+static FALLIBLE collect_fields(struct records *records, const struct yaml_node *map, unsigned depth,
+                               struct yaml_pair *pairs, size_t *count, struct errbuf *why)
 {
-    static const struct {
-        const char *name;
-        bool is_key;
-        bool is_base64;
-    } known[] = {{"key", true, false},          {"key_base64", true, true},
-                 {"Key", true, false}, /* Consul's HTTP API capitalizes its fields. */
-                 {"Value", false, false},       {"value", false, false},
-                 {"value_base64", false, true}, {"value_json", false, false}};
-    TRY(remember_field(records, name, line, why));
-    *out = NULL;
-    for (size_t i = 0; i < ARRAY_LEN(known); i++) {
-        struct records_part *part = known[i].is_key ? &records->key : &records->value;
-        if (!slice_eq_str(name, known[i].name)) {
-            continue;
+    const struct yaml_node *merged = nullptr;
+    if (map->kind != YAML_KIND_MAP || depth > YAML_DEPTH_MAX) {
+        return records_fail(records, map->line, why,
+                            "a YAML merge key (<<) must refer to maps, at most %d levels deep",
+                            YAML_DEPTH_MAX);
+    }
+    for (size_t i = 0; i < map->count; i++) {
+        const struct yaml_node *name = map->pairs[i].key;
+        if (has_name(map->pairs, i, name->text)) {
+            return records_fail(
+                records, name->line, why, "duplicate field \"%s\"%s",
+                readable_name(&records->arena, name->text),
+                records->format == RECORDS_YAML ? ": each entry must start with \"- \"" : "");
         }
-        if (part->field != NULL) {
-            return records__fail(records, line, why,
-                                 "field \"%s\" duplicates \"%s\": keep only one of them",
-                                 known[i].name, part->field);
+        if (*count == RECORD_FIELDS_MAX) {
+            return records_fail(records, name->line, why,
+                                "an entry of the import file has more than %d fields",
+                                RECORD_FIELDS_MAX);
         }
-        part->field = known[i].name;
-        part->line = line;
-        part->is_base64 = known[i].is_base64;
-        part->is_null = false;
-        buf_reset(&part->bytes);
-        *out = part;
+        if (name->is_merge_key) {
+            merged = map->pairs[i].value;
+        } else if (!has_name(pairs, *count, name->text)) {
+            pairs[(*count)++] = map->pairs[i];
+        }
+    }
+    if (merged != nullptr && merged->kind != YAML_KIND_LIST) {
+        return collect_fields(records, merged, depth + 1, pairs, count, why);
+    }
+    for (size_t i = 0; merged != nullptr && i < merged->count; i++) {
+        TRY(collect_fields(records, merged->items[i], depth + 1, pairs, count, why));
     }
     return ERR_OK;
 }
 
-void records__attribute(struct records *records, struct slice name, struct slice text,
-                        bool is_number, struct record *out)
+FALLIBLE records_resolve_map(struct records *records, const struct yaml_node *node,
+                             const struct yaml_node **out, struct errbuf *why)
 {
-    bool is_nonzero = false;
-    for (size_t i = 0; i < text.len; i++) {
-        is_nonzero = is_nonzero || text.data[i] != '0';
+    struct yaml_pair pairs[RECORD_FIELDS_MAX];
+    size_t count = 0;
+    if (node->kind != YAML_KIND_MAP) {
+        return records_fail(records, node->line, why, "expected %s",
+                            records->format == RECORDS_YAML
+                                ? "a YAML map, in which a colon and an ASCII space follow each name"
+                                : "an object");
     }
-    if (is_number && (slice_eq_str(name, "flags") || slice_eq_str(name, "Flags"))) {
+    TRY(collect_fields(records, node, 0, pairs, &count, why));
+    struct yaml_node *map = arena_dup(&records->arena, node, sizeof(*node));
+    map->pairs = arena_dup(&records->arena, pairs, count * sizeof(*pairs));
+    map->count = count;
+    *out = map;
+    return ERR_OK;
+}
+
+static FALLIBLE read_part(struct records *records, const struct yaml_node *node, const char *field,
+                          bool is_base64, struct records_part *part, struct errbuf *why)
+{
+    bool is_yaml = records->format == RECORDS_YAML;
+    if (is_yaml ? node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP
+                : node->kind != YAML_KIND_STRING && node->kind != YAML_KIND_NULL) {
+        return records_fail(records, node->line, why, "\"%s\" must be a string: quote it%s", field,
+                            !is_yaml && part == &records->value ? ", or use \"value_json\"" : "");
+    }
+    /* A tag such as !include or !vault means that the text is not the value. */
+    if (node->tag != nullptr && strcmp(node->tag, "!") != 0 &&
+        !slice_starts(slice_str(node->tag), SLICE(STANDARD_TAG_PREFIX))) {
+        return records_fail(records, node->line, why,
+                            "unsupported YAML tag in \"%s\": quote a string that starts with \"!\"",
+                            field);
+    }
+    part->field = field;
+    part->line = node->line;
+    part->is_base64 =
+        is_base64 || (node->tag != nullptr && strcmp(node->tag, STANDARD_TAG_PREFIX "binary") == 0);
+    part->is_null = node->kind == YAML_KIND_NULL && !(is_yaml && part->is_base64);
+    buf_reset(&part->bytes);
+    buf_append_slice(&part->bytes, node->text);
+    return ERR_OK;
+}
+
+/* Interprets a field other than the key and the value, and remembers it if its meaning would be lost. */
+static void read_attribute(struct records *records, struct yaml_pair pair, struct record *out)
+{
+    struct slice name = pair.key->text;
+    struct slice text = pair.value->text;
+    enum yaml_kind kind = pair.value->kind;
+    bool is_flags = records_is_listed(name, "flags, Flags");
+    bool is_nonzero = text.len > 0 && strspn((const char *)text.data, "0") < text.len;
+    if (!records_is_listed(name, ATTRIBUTES) || kind == YAML_KIND_BOOL || kind == YAML_KIND_LIST ||
+        kind == YAML_KIND_MAP || (is_flags && kind == YAML_KIND_STRING)) {
+        const char *shown =
+            arena_printf(&records->arena, ", \"%s\"", readable_name(&records->arena, name));
+        if (records->dropped.len < DROPPED_LEN_MAX &&
+            strstr(buf_cstr(&records->dropped), shown) == nullptr) {
+            buf_append_str(&records->dropped, shown);
+        }
+        records->dropped_line = records->dropped_line == 0 ? pair.key->line : records->dropped_line;
+    } else if (kind == YAML_KIND_NULL) {
+        return;
+    } else if (is_flags) {
         records->is_consul = true;
         out->has_consul_flags = is_nonzero;
-    } else if (slice_eq_str(name, "lease") || slice_eq_str(name, "Session")) {
+    } else if (records_is_listed(name, "lease, Session")) {
         out->has_lease = out->has_lease || is_nonzero;
     } else if (slice_eq_str(name, "mod_revision")) {
         uint64_t revision = 0;
@@ -167,6 +228,32 @@ void records__attribute(struct records *records, struct slice name, struct slice
         out->mod_revision = is_valid ? (int64_t)revision : -1;
     }
 }
+
+static FALLIBLE read_field(struct records *records, struct yaml_pair pair, struct record *out,
+                           struct errbuf *why)
+{
+    const char *name = (const char *)pair.key->text.data;
+    /* Consul's HTTP API capitalizes its fields. */
+    bool is_key = records_is_listed(pair.key->text, "key, key_base64, Key");
+    if (!is_key && !records_is_listed(pair.key->text, "value, value_base64, value_json, Value")) {
+        read_attribute(records, pair, out);
+        return ERR_OK;
+    }
+    struct records_part *part = is_key ? &records->key : &records->value;
+    if (part->field != nullptr) {
+        return records_fail(records, pair.key->line, why,
+                            "field \"%s\" duplicates \"%s\": keep only one of them", name,
+                            part->field);
+    }
+    if (records->format == RECORDS_YAML && strcmp(name, "value_json") == 0) {
+        return records_fail(
+            records, pair.key->line, why,
+            "\"value_json\" is not supported in YAML input: use \"value\" with a string");
+    }
+    return read_part(records, pair.value, name, strstr(name, "_base64") != nullptr, part, why);
+}
+
+/* ---- base64 ---------------------------------------------------------------------------------- */
 
 static bool is_white_space(uint8_t byte)
 {
@@ -197,9 +284,19 @@ static FALLIBLE decode_if_base64(struct records *records, struct records_part *p
             : records->is_consul ? ": a record with \"flags\" is in Consul's format; if its values "
                                    "are text, add --encoding=text"
                                  : "";
-        return records__fail(records, part->line, why, "invalid base64 in \"%s\"%s", part->field,
-                             records->encoding == RECORDS_DETECT ? advice : "");
+        return records_fail(records, part->line, why, "invalid base64 in \"%s\"%s", part->field,
+                            records->encoding == RECORDS_DETECT ? advice : "");
     }
+    return ERR_OK;
+}
+
+FALLIBLE records_read_bytes(struct records *records, const struct yaml_node *node,
+                            const char *field, bool is_base64, struct slice *out,
+                            struct errbuf *why)
+{
+    TRY(read_part(records, node, field, is_base64, &records->key, why));
+    TRY(decode_if_base64(records, &records->key, why));
+    *out = buf_slice(&records->key.bytes);
     return ERR_OK;
 }
 
@@ -238,7 +335,7 @@ static void track_hex_evidence(struct records *records, uint64_t line)
 {
     struct records_evidence *evidence = &records->evidence;
     bool is_from_etcd =
-        records->is_in_response || records__has_field(records, SLICE("mod_revision"));
+        records->is_in_response || yaml_find(records->entry, "mod_revision") != nullptr;
     evidence->has_non_hex = evidence->has_non_hex || evidence->is_export || !is_from_etcd ||
                             !is_hex(&records->key) || !is_hex(&records->value);
     evidence->hex_line = evidence->hex_line == 0 ? line : evidence->hex_line;
@@ -278,13 +375,12 @@ static FALLIBLE check_encoding_is_certain(struct records *records, struct errbuf
 {
     const struct records_evidence *evidence = &records->evidence;
     if (evidence->hex_line != 0 && !evidence->has_non_hex) {
-        return records__fail(
-            records, evidence->hex_line, why,
-            "all keys and values are hexadecimal, as from `get -w json-hex`, which "
-            "import cannot read. Use `get -w json`, or set --encoding");
+        return records_fail(records, evidence->hex_line, why,
+                            "all keys and values are hexadecimal, as from `get -w json-hex`, which "
+                            "import cannot read. Use `get -w json`, or set --encoding");
     }
     if (evidence->assumed_line != 0 && !evidence->is_layout_confirmed) {
-        return records__fail(
+        return records_fail(
             records, evidence->assumed_line, why,
             "the layout suggests base64, but nothing decodes to text, as after `get --text`. Add "
             "--encoding=text to store the records as written, or --encoding=%s to decode them",
@@ -292,16 +388,16 @@ static FALLIBLE check_encoding_is_certain(struct records *records, struct errbuf
     }
     if (evidence->first_line != 0 && evidence->has_text_value &&
         !evidence->has_unlikely_base64_key) {
-        return records__fail(records, evidence->first_line, why,
-                             "all keys look like base64, but the values do not. Decode the keys "
-                             "too, or add --encoding=text to store them as written");
+        return records_fail(records, evidence->first_line, why,
+                            "all keys look like base64, but the values do not. Decode the keys "
+                            "too, or add --encoding=text to store them as written");
     }
     /* Text is certain if a value is not base64, or if a key is not and no value is likely to be. */
     if (evidence->first_line == 0 || evidence->has_text_value ||
         (evidence->has_text_key && !evidence->has_likely_base64_value)) {
         return ERR_EOF;
     }
-    return records__fail(
+    return records_fail(
         records, evidence->first_line, why,
         "all %s could be base64, as in %s. Add --encoding=%s to decode them, or --encoding=text to "
         "store them as written",
@@ -325,7 +421,8 @@ static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct er
     /* Withdraw detect_format()'s guess that this is an export, unless the second field is the value. etcd's JSON has
      * the revisions there. */
     if (records->format == RECORDS_ARRAY &&
-        (records->field_count < 2 || !slice_starts(records->fields[1], SLICE("value")))) {
+        (records->entry->count < 2 ||
+         !slice_starts(records->entry->pairs[1].key->text, SLICE("value")))) {
         records->evidence.is_export = false;
     }
     if (encoding == RECORDS_DETECT) {
@@ -338,11 +435,11 @@ static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct er
     }
     if (value->field == NULL && encoding != RECORDS_BASE64) {
         bool is_likely = false;
-        return records__fail(records, line, why,
-                             "an entry of the import file has no \"value\" field%s",
-                             could_be_base64(&records->key, &is_likely)
-                                 ? "; for the records of `get -w json`, add --encoding=base64"
-                                 : "");
+        return records_fail(records, line, why,
+                            "an entry of the import file has no \"value\" field%s",
+                            could_be_base64(&records->key, &is_likely)
+                                ? "; for the records of `get -w json`, add --encoding=base64"
+                                : "");
     }
     bool is_absent = value->field == NULL || value->is_null;
     records->has_value |= !is_absent;
@@ -359,101 +456,110 @@ static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct er
     return ERR_OK;
 }
 
-/* Chooses the format by the first character. It consumes no indentation, which YAML needs. */
-static FALLIBLE detect_format(struct records *records, struct errbuf *why)
+/* ---- entries --------------------------------------------------------------------------------- */
+
+/* Returns the first unconsumed byte that is not in `skipped`, or 0 at the end. It consumes no indentation, which YAML
+ * needs. */
+static FALLIBLE look_past(struct records *records, const char *skipped, uint8_t *out,
+                          struct errbuf *why)
 {
-    size_t first = 0;
-    for (;;) {
-        struct slice text = records__rest(records);
-        while (first < text.len && is_white_space(text.data[first])) {
-            first++;
+    for (size_t i = 0;; i++) {
+        while (i == records__rest(records).len && !records->input.is_done) {
+            TRY(records__read_more(records, why));
         }
-        if (first < text.len || records->input.is_done) {
-            int byte = first < text.len ? text.data[first] : 0;
-            records->format = byte == '{' ? RECORDS_OBJECTS : RECORDS_YAML;
-            records->format = byte == '[' ? RECORDS_ARRAY : records->format;
-            /* Recognize an export by a whole object on the line after the bracket, which neither style of jq prints. */
-            records->evidence.is_export =
-                slice_starts(text, SLICE("[\n{\"key")) || slice_starts(text, SLICE("[\r\n{\"key"));
-            if (byte == '/' && first == 0) {
-                return records__fail(records, 1, why, "invalid JSON: comments are not allowed");
-            }
+        *out = i < records__rest(records).len ? records__rest(records).data[i] : 0;
+        if (*out == 0 || strchr(skipped, *out) == nullptr) {
             return ERR_OK;
         }
-        TRY(records__read_more(records, why));
     }
 }
 
-static FALLIBLE read_record(struct records *records, struct record *out, struct errbuf *why)
+static FALLIBLE detect_format(struct records *records, struct errbuf *why)
 {
+    uint8_t first = 0;
+    uint8_t inner = 0;
+    TRY(look_past(records, " \t\r\n", &first, why));
+    TRY(look_past(records, " \t\r\n[{", &inner, why));
+    struct slice text = records__rest(records);
+    /* A list in YAML's flow style begins like a JSON array, up to an unquoted name, an anchor or a comment. */
+    bool is_flow = (inner >= 'a' && inner <= 'z') || inner == '&' || inner == '#';
+    records->format = first == '{'               ? RECORDS_OBJECTS
+                      : first == '[' && !is_flow ? RECORDS_ARRAY
+                                                 : RECORDS_YAML;
+    /* Recognize an export by a whole object on the line after the bracket, which neither style of jq prints. */
+    records->evidence.is_export =
+        slice_starts(text, SLICE("[\n{\"key")) || slice_starts(text, SLICE("[\r\n{\"key"));
+    return slice_starts(text, SLICE("/"))
+               ? records_fail(records, 1, why, "invalid JSON: comments are not allowed")
+               : ERR_OK;
+}
+
+FALLIBLE records_next_entry(struct records *records, const struct yaml_node **out,
+                            struct errbuf *why)
+{
+    const struct yaml_node *node = nullptr;
     arena_reset(&records->arena);
-    records->field_count = 0;
-    records->key.field = NULL;
-    records->value.field = NULL;
-    records->is_consul = false;
     if (records->format == RECORDS_UNKNOWN) {
         TRY(detect_format(records, why));
     }
-    enum err err = records->format == RECORDS_YAML ? records__yaml_next(records, out, why)
-                                                   : records__json_next(records, out, why);
+    TRY(records->format == RECORDS_YAML ? records__yaml_next(records, &node, why)
+                                        : records__json_next(records, &node, why));
+    return records_resolve_map(records, node, out, why);
+}
+
+FALLIBLE records_next(struct records *records, struct record *out, struct errbuf *why)
+{
+    records->reads_keys = true;
+    records->key.field = NULL;
+    records->value.field = NULL;
+    records->is_consul = false;
+    enum err err = records_next_entry(records, &records->entry, why);
     if (err != ERR_OK) {
         return err == ERR_EOF ? check_encoding_is_certain(records, why) : err;
     }
+    bool is_access = false;
+    *out = (struct record){.line = records->entry->line};
+    for (size_t i = 0; i < records->entry->count; i++) {
+        TRY(read_field(records, records->entry->pairs[i], out, why));
+        is_access |=
+            records_is_listed(records->entry->pairs[i].key->text, "role, user, limit, quota");
+    }
     if (records->key.field == NULL) {
-        bool is_access = records__has_field(records, SLICE("role")) ||
-                         records__has_field(records, SLICE("user")) ||
-                         records__has_field(records, SLICE("limit")) ||
-                         records__has_field(records, SLICE("quota"));
-        return records__fail(
-            records, out->line, why, "an entry of the import file has no \"key\" field%s",
-            is_access ? "; for users, roles, limits and quotas, add --access" : "");
+        return records_fail(records, out->line, why,
+                            "an entry of the import file has no \"key\" field%s",
+                            is_access ? "; for users, roles, limits and quotas, add --access" : "");
     }
     TRY(apply_encoding(records, out->line, why));
     TRY(decode_if_base64(records, &records->key, why));
     TRY(decode_if_base64(records, &records->value, why));
     if (records->key.bytes.len == 0) {
-        return records__fail(records, records->key.line, why, "the key is empty");
+        return records_fail(records, records->key.line, why, "the key is empty");
     }
     out->key = buf_slice(&records->key.bytes);
     out->value = buf_slice(&records->value.bytes);
     return ERR_OK;
 }
 
-FALLIBLE records_next(struct records *records, struct record *out, struct errbuf *why)
+const char *records_omission(struct records *records)
 {
-    struct record record = {0};
-    struct errbuf problem = {{0}};
-    enum err err = read_record(records, &record, &problem);
-    if (err == ERR_OK) {
-        *out = record;
+    bool has_keys_only =
+        records->has_keys_only || (records->has_absent_value && !records->has_value);
+    struct buf text = {0};
+    if (records->has_partial_response || has_keys_only) {
+        buf_printf(&text, "%s is incomplete: %s", records->name,
+                   records->has_partial_response
+                       ? "a response lacks some keys of its range, as with --limit or --count-only"
+                       : "no record of a response has a value, as with --keys-only, so its keys "
+                         "would become empty");
     }
-    if (err == ERR_OK || err == ERR_EOF) {
-        return err;
+    if (records->dropped.len > 0) {
+        buf_printf(&text, "%s%s:%" PRIu64 ": unknown fields, which import cannot store:%s%s",
+                   text.len > 0 ? "; " : "", records->name, records->dropped_line,
+                   buf_cstr(&records->dropped) + 1,
+                   records->dropped.len < DROPPED_LEN_MAX ? "" : ", ...");
     }
-    return errf(why, err, "%s:%" PRIu64 ": %s", records->name, records->error_line, problem.text);
-}
-
-FALLIBLE records_next_node(struct records *records, const struct yaml_node **out,
-                           struct errbuf *why)
-{
-    struct errbuf problem = {{0}};
-    arena_reset(&records->arena);
-    records->format = RECORDS_YAML;
-    enum err err = records__yaml_item(records, out, &problem);
-    if (err == ERR_OK || err == ERR_EOF) {
-        return err;
-    }
-    return errf(why, err, "%s:%" PRIu64 ": %s", records->name, records->error_line, problem.text);
-}
-
-const char *records_omission(const struct records *records)
-{
-    if (records->has_partial_response) {
-        return "a response lacks some keys of its range, as with --limit or --count-only";
-    }
-    if (records->has_keys_only || (records->has_absent_value && !records->has_value)) {
-        return "no record of a response has a value, as with --keys-only, so its keys would become "
-               "empty";
-    }
-    return NULL;
+    const char *kept =
+        text.len == 0 ? nullptr : arena_printf(&records->arena, "%s", buf_cstr(&text));
+    buf_fini(&text);
+    return kept;
 }

@@ -1,7 +1,9 @@
-/* Reads the input of `etcdctl import`, one record at a time, from a text of any length.
+/* Reads the input of `etcdctl import`, with or without --access, one entry at a time, from a text of any length.
  *
  * The text is a JSON array of objects, a sequence of JSON objects, or YAML lists of maps, in any
- * encoding of programs/common/input/text_input.h. A record has one of the fields key and key_base64, and one of value,
+ * encoding of programs/common/input/text_input.h. An entry of either format becomes a struct yaml_node.
+ *
+ * A record is an entry that describes a key. It has one of the fields key and key_base64, and one of value,
  * value_base64 and (in JSON) value_json, whose text is the value. A JSON object may also be a whole
  * range response, as `get -w json` and the gateway print it.
  *
@@ -14,7 +16,7 @@
  * it in two comment lines, and the first requires the second. Comments keep the text a plain list for
  * other tools. Hand-written files need neither, but must end with a line break.
  *
- * Ownership: a record is valid until the next call of records_next().
+ * Ownership: a record or an entry is valid until the next one is read.
  * Threads:   one at a time. */
 #ifndef CTL_INPUT_RECORDS_H
 #define CTL_INPUT_RECORDS_H
@@ -59,11 +61,28 @@ void records_free(struct records **records);
  * ERR_TOO_LARGE  a record exceeds a limit
  * other          the read function's error */
 FALLIBLE records_next(struct records *records, struct record *out, struct errbuf *why);
-/* Like records_next(), but returns the raw items of any YAML list, with the same text encodings and truncation checks.
- * The two functions cannot be mixed on one input. */
-FALLIBLE records_next_node(struct records *records, const struct yaml_node **out,
-                           struct errbuf *why);
-/* After ERR_EOF, returns why the text is only a part of what was dumped, or NULL. */
-const char *records_omission(const struct records *records);
+/* After ERR_EOF, returns why the records do not say all that was dumped or written, or NULL. The message begins with
+ * the name. */
+const char *records_omission(struct records *records);
+
+/* ---- entries other than keys ----------------------------------------------------------------- */
+
+/* Like records_next(), but returns an entry as records_resolve_map() does. One input is read with only one of the two. */
+FALLIBLE records_next_entry(struct records *records, const struct yaml_node **out,
+                            struct errbuf *why);
+/* Returns a map with the fields that its YAML merge keys (<<) add. Rejects duplicate fields, and any other node. */
+FALLIBLE records_resolve_map(struct records *records, const struct yaml_node *node,
+                             const struct yaml_node **out, struct errbuf *why);
+/* Returns a string of JSON or a scalar of YAML as it is written, until the next call. It decodes base64 if `is_base64`
+ * is set or the tag is !!binary. `field` is for messages. */
+FALLIBLE records_read_bytes(struct records *records, const struct yaml_node *node,
+                            const char *field, bool is_base64, struct slice *out,
+                            struct errbuf *why);
+/* Returns true if `name` is in `list`, whose names are separated by ", ". */
+bool records_is_listed(struct slice name, const char *list);
+/* Sets the message "name:line: problem", and returns ERR_INVALID. */
+__attribute__((format(printf, 4, 5))) FALLIBLE records_fail(struct records *records, uint64_t line,
+                                                            struct errbuf *why, const char *format,
+                                                            ...);
 
 #endif

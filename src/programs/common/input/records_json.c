@@ -1,4 +1,4 @@
-/* Reads records from JSON: an array of objects, or a sequence of objects. Each object is either one record, or a
+/* Reads entries from JSON: an array of objects, or a sequence of objects. Each object is either one entry, or a
  * range response whose "kvs" are records.
  *
  * An object is read in two passes. The incremental scanner gojson finds its end and checks its grammar, so the
@@ -7,6 +7,8 @@
 
 #include "base/text/gotext.h"
 #include "codec/json/json_lexer.h"
+#include "codec/yaml.h"
+#include "programs/common/output/readable.h"
 
 #define TRUNCATED "unexpected end of input: the JSON text is truncated"
 
@@ -58,66 +60,95 @@ static struct slice text_since(const struct json_reader *reader, const uint8_t *
     return slice_of(start, (size_t)(reader->text.data - start));
 }
 
-/* Reads the JSON value of a key or value field into `part`. For "value_json" that is the JSON text itself. */
-static FALLIBLE read_part(struct records *records, struct json_reader *reader,
-                          struct records_part *part, struct errbuf *why)
+/* Copies text into the arena, with the NUL that a struct yaml_node promises. */
+static struct slice keep_text(struct records *records, struct slice text)
 {
+    const char *data = text.len == 0 ? "" : (const char *)text.data;
+    return slice_of(arena_strndup(&records->arena, data, text.len), text.len);
+}
+
+/* Returns a string node at the line of the reader's next value. */
+static struct yaml_node *new_node(struct records *records, struct json_reader *reader)
+{
+    struct yaml_node *node = ARENA_NEW(&records->arena, struct yaml_node);
+    (void)json_reader_peek(reader); /* skips white space */
+    consume_to(records, reader->text.data);
+    node->kind = YAML_KIND_STRING;
+    node->line = (uint32_t)records->line;
+    records->node_count++;
+    return node;
+}
+
+static FALLIBLE read_children(struct records *records, struct json_reader *reader,
+                              struct yaml_node *node, unsigned depth, struct errbuf *why);
+
+/* Reads the value of the member `field`, or of an element if that is empty. The value of "value_json" may have any
+ * size and depth, and becomes a string with its JSON text. */
+static FALLIBLE read_node(struct records *records, struct json_reader *reader, struct slice field,
+                          unsigned depth, const struct yaml_node **out, struct errbuf *why)
+{
+    struct yaml_node *node = new_node(records, reader);
     char first = json_reader_peek(reader);
     const uint8_t *start = reader->text.data;
-    if (strcmp(part->field, "value_json") == 0) {
+    *out = node;
+    if (depth > YAML_DEPTH_MAX || records->node_count > YAML_NODES_MAX) {
+        return records_fail(records, node->line, why,
+                            "an entry of the import file has more than %d values or %d levels",
+                            YAML_NODES_MAX, YAML_DEPTH_MAX);
+    }
+    if (slice_eq_str(field, "value_json")) {
         json_reader_skip(reader);
-        buf_append_slice(&part->bytes, text_since(reader, start));
-        return ERR_OK;
-    }
-    if (first != '"' && first != 'n') {
-        return records__fail(records, part->line, why, "\"%s\" must be a string%s", part->field,
-                             part == &records->value ? ": quote it, or use \"value_json\"" : "");
-    }
-    part->is_null = first == 'n';
-    buf_append_slice(&part->bytes, json_reader_string(reader));
-    if (has_lone_surrogate(text_since(reader, start))) {
-        return records__fail(records, part->line, why,
-                             "invalid Unicode in \"%s\": unpaired surrogate escape", part->field);
-    }
-    return ERR_OK;
-}
-
-/* Reads any value, and returns its text if it is a string or a number. */
-static struct slice read_scalar(struct json_reader *reader)
-{
-    char first = json_reader_peek(reader);
-    if (first == '"') {
-        return json_reader_string(reader);
-    }
-    if (first == '-' || (first >= '0' && first <= '9')) {
-        return json_reader_number(reader);
-    }
-    json_reader_skip(reader);
-    return SLICE_EMPTY;
-}
-
-static FALLIBLE read_fields(struct records *records, struct json_reader *reader, struct record *out,
-                            struct errbuf *why)
-{
-    struct slice name;
-    if (json_reader_peek(reader) != '{') {
-        return records__fail(records, out->line, why,
-                             "expected an object with the fields \"key\" and \"value\"");
-    }
-    json_reader_open(reader, '{');
-    while (json_reader_member(reader, &name)) {
-        struct records_part *part = NULL;
-        consume_to(records, reader->text.data);
-        TRY(records__field(records, name, records->line, &part, why));
-        char first = json_reader_peek(reader);
-        if (part != NULL) {
-            TRY(read_part(records, reader, part, why));
-        } else {
-            records__attribute(records, name, read_scalar(reader), first >= '0' && first <= '9',
-                               out);
+        node->text = keep_text(records, text_since(reader, start));
+    } else if (first == '"') {
+        node->text = keep_text(records, json_reader_string(reader));
+        if (has_lone_surrogate(text_since(reader, start))) {
+            return records_fail(records, node->line, why,
+                                "invalid Unicode in \"%s\": unpaired surrogate escape",
+                                readable_name(&records->arena, field));
         }
+    } else if (first == '{' || first == '[') {
+        return read_children(records, reader, node, depth + 1, why);
+    } else {
+        json_reader_skip(reader);
+        node->kind = first == 'n'                   ? YAML_KIND_NULL
+                     : first == 't' || first == 'f' ? YAML_KIND_BOOL
+                                                    : YAML_KIND_INT;
+        node->boolean = first == 't';
+        node->text = keep_text(records, first == 'n' ? SLICE_EMPTY : text_since(reader, start));
     }
     return ERR_OK;
+}
+
+static FALLIBLE read_children(struct records *records, struct json_reader *reader,
+                              struct yaml_node *node, unsigned depth, struct errbuf *why)
+{
+    bool is_map = json_reader_peek(reader) == '{';
+    struct buf children = {0};
+    struct slice name = SLICE_EMPTY;
+    enum err err = ERR_OK;
+    node->kind = is_map ? YAML_KIND_MAP : YAML_KIND_LIST;
+    json_reader_open(reader, is_map ? '{' : '[');
+    while (err == ERR_OK &&
+           (is_map ? json_reader_member(reader, &name) : json_reader_element(reader))) {
+        struct yaml_pair pair = {0};
+        if (is_map) {
+            struct yaml_node *key = new_node(records, reader);
+            key->text = name = keep_text(records, name);
+            pair.key = key;
+        }
+        err = read_node(records, reader, name, depth, &pair.value, why);
+        if (is_map) {
+            buf_append(&children, &pair, sizeof(pair));
+        } else {
+            buf_append(&children, (const void *)&pair.value, sizeof(*node->items));
+        }
+        node->count++;
+    }
+    const void *kept = arena_dup(&records->arena, children.data, children.len);
+    node->pairs = is_map ? kept : nullptr;
+    node->items = is_map ? nullptr : (const struct yaml_node *const *)kept;
+    buf_fini(&children);
+    return err;
 }
 
 /* Starts reading the records of an object that has only the fields of a range response. Returns
@@ -145,8 +176,11 @@ static bool try_enter_response(struct records *records, struct slice object)
             kvs = text_since(&reader, start);
         } else if (slice_eq_str(name, "count")) {
             /* The gateway quotes 64-bit numbers. */
-            if (go_parse_uint(read_scalar(&reader), 10, 64, &total, NULL) != ERR_OK) {
-                total = 0;
+            struct slice number =
+                first == '"' ? json_reader_string(&reader) : json_reader_number(&reader);
+            if (go_parse_uint(number, 10, 64, &total, NULL) != ERR_OK) {
+                is_response = false;
+                break;
             }
         } else if (slice_eq_str(name, "more") || slice_eq_str(name, "header")) {
             has_more = has_more || first == 't';
@@ -202,11 +236,11 @@ static FALLIBLE find_value(struct records *records, struct slice *out, struct er
             return ERR_OK;
         }
         if (err != ERR_AGAIN && err != ERR_EOF) {
-            return records__fail(records, find_error_line(records), why, "invalid JSON: %s",
-                                 cause.text);
+            return records_fail(records, find_error_line(records), why, "invalid JSON: %s",
+                                cause.text);
         }
         if (records->input.is_done) {
-            return records__fail(records, records->line, why, TRUNCATED);
+            return records_fail(records, records->line, why, TRUNCATED);
         }
         TRY(records__read_more(records, why));
     }
@@ -220,7 +254,7 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
         TRY(peek(records, &next, why));
     }
     if (next == 0) {
-        return records__fail(records, records->line, why, TRUNCATED);
+        return records_fail(records, records->line, why, TRUNCATED);
     }
     if (next == ']') {
         records->pos++;
@@ -228,7 +262,7 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
         TRY(peek(records, &next, why));
         return next == 0
                    ? ERR_EOF
-                   : records__fail(
+                   : records_fail(
                          records, records->line, why,
                          "invalid JSON: unexpected text after the end of the array of records");
     }
@@ -237,14 +271,14 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
     }
     uint64_t line = records->line;
     if (next != ',') {
-        return records__fail(
+        return records_fail(
             records, line, why,
             "invalid JSON in the import file: expected \",\" or \"]\" after an entry");
     }
     records->pos++;
     TRY(peek(records, &next, why));
     return next == ']'
-               ? records__fail(
+               ? records_fail(
                      records, line, why,
                      "invalid JSON in the import file: remove the comma after the last entry")
                : ERR_OK;
@@ -265,16 +299,14 @@ static FALLIBLE next_object(struct records *records, struct slice *out, struct e
     return ERR_OK;
 }
 
-FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why)
+FALLIBLE records__json_next(struct records *records, const struct yaml_node **out,
+                            struct errbuf *why)
 {
+    records->node_count = 0;
     struct slice object = SLICE_EMPTY;
     do {
         if (records->is_in_response && json_reader_element(&records->response)) {
-            /* Skip white space, so that the line number is that of the record. */
-            (void)json_reader_peek(&records->response);
-            consume_to(records, records->response.text.data);
-            out->line = records->line;
-            return read_fields(records, &records->response, out, why);
+            return read_node(records, &records->response, SLICE_EMPTY, 0, out, why);
         }
         if (records->is_in_response) {
             records__end_group(records);
@@ -282,14 +314,12 @@ FALLIBLE records__json_next(struct records *records, struct record *out, struct 
             consume_to(records, records->response_end);
         }
         TRY(next_object(records, &object, why));
-    } while (try_enter_response(records, object));
-    out->line = records->line;
+    } while (records->reads_keys && try_enter_response(records, object));
     struct json_reader reader;
     json_reader_init(&reader, object);
-    enum err err = read_fields(records, &reader, out, why);
+    enum err err = read_node(records, &reader, SLICE_EMPTY, 0, out, why);
     if (err == ERR_OK && json_reader_finish(&reader, why) != ERR_OK) {
-        records->error_line = records->line;
-        err = ERR_INVALID;
+        err = records_fail(records, records->line, why, "invalid JSON: %s", why->text);
     }
     json_reader_fini(&reader);
     consume_to(records, object.data + object.len);

@@ -7,7 +7,7 @@
 #include "codec/json/json_reader.h"
 #include "programs/common/input/records.h"
 
-/* A record with more fields is rejected, which bounds the search for duplicates. Exports have 6. */
+/* A map with more fields is rejected, which bounds the search for duplicates. Exports have 6. */
 #define RECORD_FIELDS_MAX 256
 #define RECORDS_COMMENT_LEN_MAX 128 /* A longer line is not a header or a trailer. */
 
@@ -56,9 +56,12 @@ struct records {
     bool has_keys_only;    /* An earlier group had no value. */
     struct text_input input;
     struct buf text;
-    size_t pos;          /* of the first byte in `text` that is not consumed */
-    uint64_t line;       /* of that byte */
-    uint64_t error_line; /* where the failure is; 0: not set */
+    size_t pos;         /* of the first byte in `text` that is not consumed */
+    uint64_t line;      /* of that byte */
+    bool has_failed;    /* A message with its name and line has been set. */
+    bool reads_keys;    /* records_next() is in use, so a range response stands for its records. */
+    struct buf dropped; /* the names of unknown fields, each after ", " */
+    uint64_t dropped_line; /* of the first of them */
     enum {
         RECORDS_UNKNOWN,
         RECORDS_YAML,
@@ -73,43 +76,27 @@ struct records {
     struct gojson scan;
     struct yaml_list *yaml;
     struct records_markers markers;
-    /* The remaining fields describe the current record. */
+    /* The remaining fields describe the current entry. */
     struct arena arena;
-    struct slice fields[RECORD_FIELDS_MAX]; /* names, in the arena */
-    size_t field_count;
+    size_t node_count; /* of JSON */
+    const struct yaml_node *entry;
     struct records_part key;
     struct records_part value;
     bool is_consul; /* It has a numeric "flags" field. */
 };
-
-/* Records the line of a failure and returns ERR_INVALID. */
-__attribute__((format(printf, 4, 5))) FALLIBLE records__fail(struct records *records, uint64_t line,
-                                                             struct errbuf *why, const char *format,
-                                                             ...);
 
 /* Returns the text that has been read and not consumed. */
 struct slice records__rest(const struct records *records);
 /* Reads more text, unless input.is_done is set. Slices that records__rest() has returned become invalid. */
 FALLIBLE records__read_more(struct records *records, struct errbuf *why);
 
-/* Registers a field of the current record and rejects duplicates. *out is the part that the caller
- * must fill from the field, or NULL if the field is ignored. */
-FALLIBLE records__field(struct records *records, struct slice name, uint64_t line,
-                        struct records_part **out, struct errbuf *why);
-
-/* Interprets a field other than key and value, such as a lease or a revision. `text` is a scalar other than null. */
-void records__attribute(struct records *records, struct slice name, struct slice text,
-                        bool is_number, struct record *out);
 /* Ends the current group (see struct records). Call it before and after the records of a range response. */
 void records__end_group(struct records *records);
-/* Returns true if the current record has this field already. */
-bool records__has_field(const struct records *records, struct slice name);
 
-/* Loads the next item of the YAML list into the arena, or returns ERR_EOF. */
-FALLIBLE records__yaml_item(struct records *records, const struct yaml_node **out,
+/* Each of these loads the next entry into the arena, or returns ERR_EOF. */
+FALLIBLE records__json_next(struct records *records, const struct yaml_node **out,
                             struct errbuf *why);
-/* Each of these fills the parts of the next record and sets out->line, or returns ERR_EOF. */
-FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why);
-FALLIBLE records__yaml_next(struct records *records, struct record *out, struct errbuf *why);
+FALLIBLE records__yaml_next(struct records *records, const struct yaml_node **out,
+                            struct errbuf *why);
 
 #endif

@@ -64,7 +64,9 @@ TEST(records, accepts_the_forms_that_people_and_tools_write)
         {"{\"key_base64\":\"YQ==\",\"value\":\"\\ud83d\\ude00\\\\ud800\"}",
          "1:a=\xf0\x9f\x98\x80\\ud800;"},
         {"[{\"key\":\"a\",\"flags\":0,\"value\":\"aGk=\"}]", "1:a=hi;"},
-        {"[{\"key\":\"a\",\"flags\":\"x\",\"value\":\"hi\"}]", "1:a=hi;"},
+        {"[{\"key\":\"a\",\"flags\":\"x\",\"value\":\"hi\"}]",
+         "1:a=hi;f:1: unknown fields, which import cannot store: \"flags\""},
+        {"[{key: a, value: 1}]\n", "1:a=1;"},
         {"\xef\xbb\xbf- key: a\r\n  value: 007\r\n", "1:a=007;"},
         {"\n  - key: a\n    value: |\n      - x\n  - {key: b, value: no}\n", "2:a=- x\n;5:b=no;"},
         {"- key: a\n  value: !!binary |\n    aG\n    k=\n", "1:a=hi;"},
@@ -136,13 +138,14 @@ TEST(records, reads_a_dump_correctly_or_names_what_is_in_doubt)
          "2:a=hi leased;3:b=;4:c=hi;"},
         {RECORDS_DETECT, "[{'header':{}},{'kvs':[{'key':'YQ==','value':'aGk='}]}]", "1:a=hi;"},
         {RECORDS_DETECT, "{'kvs':[{'key':'YQ==','value':'aGk='}],'more':true}",
-         "1:a=hi;a response lacks"},
-        {RECORDS_DETECT, "{'header':{},'count':'3'}", "a response lacks"},
-        {RECORDS_DETECT, "{'kvs':[{'key':'YQ=='}],'count':1}", "1:a=;no record of a response"},
+         "1:a=hi;f is incomplete: a response lacks"},
+        {RECORDS_DETECT, "{'header':{},'count':'3'}", "f is incomplete: a response lacks"},
+        {RECORDS_DETECT, "{'kvs':[{'key':'YQ=='}],'count':1}",
+         "1:a=;f is incomplete: no record of a response"},
         {RECORDS_DETECT, "{'kvs':[{'key':'YQ=='}]}{'kvs':[{'key':'Yg==','value':'aGk='}]}",
-         "1:a=;1:b=hi;no record of a response"},
+         "1:a=;1:b=hi;f is incomplete: no record of a response"},
         {RECORDS_DETECT, "{'kvs':[{'key':'Yg==','value':'aGk='}]}{'kvs':[{'key':'YQ=='}]}",
-         "1:b=hi;1:a=;no record of a response"},
+         "1:b=hi;1:a=;f is incomplete: no record of a response"},
         {RECORDS_DETECT, "[\n{'key':'YQ==','mod_revision':2,'value':'aGk='}\n]",
          "f:2: all keys and values could be base64"},
         {RECORDS_DETECT, "{'header':{},'responses':[]}", "f:1: an entry of the import file has no"},
@@ -155,7 +158,8 @@ TEST(records, reads_a_dump_correctly_or_names_what_is_in_doubt)
         {RECORDS_DETECT, "- key: YQ==\n  value: null\n",
          "f:1: all keys and values could be base64"},
         {RECORDS_BASE64, "{'key':'YQ==','value':'aGk='}{'key':'Yg=='}", "1:a=hi;1:b=;"},
-        {RECORDS_BASE64, "{'key':'YQ==','value':null}", "1:a=;no record of a response"},
+        {RECORDS_BASE64, "{'key':'YQ==','value':null}",
+         "1:a=;f is incomplete: no record of a response"},
         {RECORDS_TEXT, "{'key':'YQ==','value':'aGk=','flags':0}", "1:YQ===aGk=;"},
         {RECORDS_DETECT, "[\n{'key':'YQ==','value':'aGk='}\n]", "2:YQ===aGk=;"},
         {RECORDS_DETECT, HEADER "- key: YQ==\n  value: aGk=\n" TRAILER, "2:YQ===aGk=;"},
@@ -204,6 +208,50 @@ TEST(records, reads_a_dump_correctly_or_names_what_is_in_doubt)
         }
         assert_string_equal(buf_cstr(&out), expected);
     }
+    buf_fini(&text);
+    buf_fini(&out);
+}
+
+TEST(records, names_each_field_whose_meaning_would_be_lost)
+{
+    static const char *const cases[][2] = {
+        {"{\"key\":\"a\",\"value\":\"1\",\n\"ttl\":30}\n{\"key\":\"b\",\"value\":\"1\",\"ttl\":{},"
+         "\"\":1}",
+         "f:2: unknown fields, which import cannot store: \"ttl\", \"\""},
+        {"{\"kvs\":[{\"key\":\"YQ==\",\"value\":\"aGk=\",\"ttl\":null}]}", ": \"ttl\""},
+        {"- {key: a, value: 1, <<: {Value2: x}}\n", ": \"Value2\""},
+        {"- {key: a, value: 1, lease: {ttl: 30}, version: true}\n", ": \"lease\", \"version\""},
+        {"- {key: a, value: 1, \"<<\": {}, \"\\e\": 1}\n", ": \"<<\", \"\"\\x1b\"\""},
+    };
+    struct buf out = {0};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_non_null(strstr(parse(slice_str(cases[i][0]), &out), cases[i][1]));
+    }
+    assert_string_equal(
+        parse(SLICE("[{\"LockIndex\":0,\"Key\":\"a\",\"Flags\":0,\"Value\":\"aGk=\","
+                    "\"CreateIndex\":5,\"ModifyIndex\":6,\"Session\":null}]"),
+              &out),
+        "1:a=hi;");
+    buf_fini(&out);
+}
+
+TEST(records, bounds_the_tree_of_a_json_entry_but_not_an_embedded_value)
+{
+    struct buf list = {0};
+    struct buf text = {0};
+    struct buf out = {0};
+    for (int i = 0; i < 100; i++) {
+        buf_append_byte(&list, '[');
+    }
+    for (int i = 0; i < 100; i++) {
+        buf_append_byte(&list, ']');
+    }
+    buf_printf(&text, "{\"key\":\"a\",\"value_json\":%s}", buf_cstr(&list));
+    assert_non_null(strstr(parse(buf_slice(&text), &out), "1:a=[[["));
+    buf_reset(&text);
+    buf_printf(&text, "{\"key\":\"a\",\"x\":%s}", buf_cstr(&list));
+    assert_non_null(strstr(parse(buf_slice(&text), &out), "or 64 levels"));
+    buf_fini(&list);
     buf_fini(&text);
     buf_fini(&out);
 }

@@ -1,4 +1,4 @@
-/* Reads records from a YAML list.
+/* Reads entries from a YAML list.
  *
  * To make truncation detectable, `etcdctl export` encloses its list in two comment lines, the "markers":
  * RECORDS_YAML_HEADER and RECORDS_YAML_TRAILER. The YAML parser discards comments, so feed_parser() first passes
@@ -9,15 +9,13 @@
 
 #include <inttypes.h>
 
-#define STANDARD_TAG_PREFIX "tag:yaml.org,2002:"
-
 static FALLIBLE fail_truncated(struct records *records, struct errbuf *why)
 {
-    return records__fail(records, records->line, why,
-                         "the export is truncated: the line \"" RECORDS_YAML_TRAILER
-                         "\" is missing. Export again; if the file was shortened on purpose, "
-                         "remove line %" PRIu64,
-                         records->markers.header_line);
+    return records_fail(records, records->line, why,
+                        "the export is truncated: the line \"" RECORDS_YAML_TRAILER
+                        "\" is missing. Export again; if the file was shortened on purpose, "
+                        "remove line %" PRIu64,
+                        records->markers.header_line);
 }
 
 /* Handles a complete line: a header starts to expect a trailer, a trailer ends that, and a header in between means
@@ -60,8 +58,8 @@ static FALLIBLE scan_byte(struct records *records, uint8_t byte, struct errbuf *
         records->line += byte == '\n';
     } else if ((byte < ' ' && byte != '\t') || byte == 0x7f) {
         /* The parser would reject the character too, but without its line. */
-        return records__fail(records, records->line, why,
-                             "control character 0x%02x is not allowed in YAML", byte);
+        return records_fail(records, records->line, why,
+                            "control character 0x%02x is not allowed in YAML", byte);
     } else if (byte == ' ' && markers->len == 0) {
         markers->indent++;
     } else if (markers->len++ < sizeof(markers->text)) {
@@ -82,9 +80,9 @@ static FALLIBLE check_end_of_input(struct records *records, struct errbuf *why)
         return fail_truncated(records, why);
     }
     if (lacks_final_newline && !needed_trailer) {
-        return records__fail(records, records->line, why,
-                             "the YAML text may be truncated, because its last line has no line "
-                             "break; if it is complete, add one");
+        return records_fail(records, records->line, why,
+                            "the YAML text may be truncated, because its last line has no line "
+                            "break; if it is complete, add one");
     }
     return ERR_OK;
 }
@@ -111,69 +109,7 @@ static enum err feed_parser(void *ctx, void *data, size_t len, size_t *count_out
     return ERR_OK;
 }
 
-static FALLIBLE read_part(struct records *records, const struct yaml_node *node,
-                          struct records_part *part, struct errbuf *why)
-{
-    if (strcmp(part->field, "value_json") == 0) {
-        return records__fail(
-            records, part->line, why,
-            "\"value_json\" is not supported in YAML input: use \"value\" with a string");
-    }
-    if (node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP) {
-        return records__fail(records, part->line, why, "\"%s\" must be a string: quote it",
-                             part->field);
-    }
-    /* A tag such as !include or !vault means that the text is not the value. */
-    if (node->tag != NULL && strcmp(node->tag, "!") != 0 &&
-        !slice_starts(slice_str(node->tag), SLICE(STANDARD_TAG_PREFIX))) {
-        return records__fail(
-            records, part->line, why,
-            "unsupported YAML tag in \"%s\": quote a string that starts with \"!\"", part->field);
-    }
-    if (node->tag != NULL && strcmp(node->tag, STANDARD_TAG_PREFIX "binary") == 0) {
-        part->is_base64 = true;
-    }
-    part->is_null = node->kind == YAML_KIND_NULL && !part->is_base64;
-    buf_append_slice(&part->bytes, node->text);
-    return ERR_OK;
-}
-
-/* Reads a record's own fields at depth 0, and then those that its merge key (<<) adds. The first
- * map that has a field supplies it. */
-static FALLIBLE read_map(struct records *records, const struct yaml_node *map, unsigned depth,
-                         struct record *out, struct errbuf *why)
-{
-    if (map->kind != YAML_KIND_MAP || depth > YAML_DEPTH_MAX) {
-        return records__fail(records, out->line, why,
-                             "a YAML merge key (<<) must refer to maps, at most %d levels deep",
-                             YAML_DEPTH_MAX);
-    }
-    for (size_t i = 0; i < map->count; i++) {
-        const struct yaml_node *name = map->pairs[i].key;
-        const struct yaml_node *value = map->pairs[i].value;
-        struct records_part *part = NULL;
-        if (depth > 0 && records__has_field(records, name->text)) {
-            continue;
-        }
-        TRY(records__field(records, name->text, name->line, &part, why));
-        if (part != NULL) {
-            TRY(read_part(records, value, part, why));
-        } else if (value->kind != YAML_KIND_NULL && value->kind != YAML_KIND_BOOL) {
-            records__attribute(records, name->text, value->text,
-                               value->kind == YAML_KIND_INT || value->kind == YAML_KIND_UINT, out);
-        }
-    }
-    const struct yaml_node *merged = yaml_find(map, "<<");
-    if (merged != NULL && merged->kind != YAML_KIND_LIST) {
-        return read_map(records, merged, depth + 1, out, why);
-    }
-    for (size_t i = 0; merged != NULL && i < merged->count; i++) {
-        TRY(read_map(records, merged->items[i], depth + 1, out, why));
-    }
-    return ERR_OK;
-}
-
-FALLIBLE records__yaml_item(struct records *records, const struct yaml_node **out,
+FALLIBLE records__yaml_next(struct records *records, const struct yaml_node **out,
                             struct errbuf *why)
 {
     if (records->yaml == NULL) {
@@ -182,26 +118,12 @@ FALLIBLE records__yaml_item(struct records *records, const struct yaml_node **ou
     enum err err = yaml_list_next(records->yaml, &records->arena, out, why);
     if (err == ERR_EOF && !yaml_list_was_found(records->yaml)) {
         /* An export that fails before its first write leaves an empty file, so an empty input is an error. */
-        return records__fail(records, 1, why,
-                             "the input is empty, so the export may have failed: even an export of "
-                             "zero keys contains \"[]\"");
+        return records_fail(records, 1, why,
+                            "the input is empty, so the export may have failed: even an export of "
+                            "zero keys contains \"[]\"");
     }
-    if (err != ERR_OK && records->error_line == 0) {
-        records->error_line = yaml_list_line(records->yaml);
+    if (err == ERR_OK || err == ERR_EOF || records->has_failed) {
+        return err;
     }
-    return err;
-}
-
-FALLIBLE records__yaml_next(struct records *records, struct record *out, struct errbuf *why)
-{
-    const struct yaml_node *map = NULL;
-    TRY(records__yaml_item(records, &map, why));
-    out->line = map->line;
-    if (map->kind != YAML_KIND_MAP) {
-        return records__fail(
-            records, out->line, why,
-            "expected a YAML map with the fields \"key\" and \"value\", each followed "
-            "by a colon and an ASCII space");
-    }
-    return read_map(records, map, 0, out, why);
+    return err_wrap(why, err, "%s:%zu", records->name, yaml_list_line(records->yaml));
 }

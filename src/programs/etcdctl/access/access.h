@@ -35,11 +35,12 @@ struct access_item {
     /* For a role. The role root has no permissions, because it may do everything. */
     struct access_permission *permissions;
     size_t permission_count;
-    /* For a user. The API reveals neither `password_hash` nor `has_no_password`. */
+    /* For a user. Only a snapshot reveals `password_hash`, and a snapshot or a login the two flags after it. */
     struct slice *roles;
     size_t role_count;
     struct slice password_hash; /* empty: not known, or no password matches */
     bool has_no_password;       /* etcd's option no_password */
+    bool may_have_password;     /* The user is known to lack that option. */
     struct rule rule;           /* for a limit or quota; its subject borrows from `name` */
 };
 
@@ -78,8 +79,11 @@ void access_write_name(const struct access_item *item, struct buf *out);
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-/* Appends YAML, from which access_read() makes the same value. */
-void access_write(const struct access *access, bool with_secrets, struct buf *out);
+enum access_format : uint8_t { ACCESS_YAML, ACCESS_JSON };
+
+/* Appends a text from which access_read() makes the same value. */
+void access_write(const struct access *access, enum access_format format, bool with_secrets,
+                  struct buf *out);
 /* Adds the items of a YAML or JSON list, and sorts them. The message is "name:line: problem".
  *
  * ERR_INVALID, ERR_TOO_LARGE   the text is malformed or truncated
@@ -102,6 +106,7 @@ enum access_op {
     OP_NARROW_PERMISSION, /* Removes read or write from readwrite. It and all later ops count as deletions. */
     OP_REVOKE_ROLE,
     OP_REVOKE_PERMISSION,
+    OP_REMOVE_PASSWORD, /* Deletes the user and adds it again, because no_password cannot be set later. */
     OP_DELETE_USER,
     OP_DELETE_ROLE,
     OP_DELETE_RULE,

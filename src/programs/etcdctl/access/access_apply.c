@@ -1,5 +1,5 @@
-/* Applies one step of a plan (access.h) to the cluster. Each step is a single request, except for narrowing a
- * permission, which may need a temporary role: see narrow_permission(). */
+/* Applies one step of a plan (access.h) to the cluster. Each step is a single request, except for
+ * narrow_permission() and remove_password(). */
 #include "programs/etcdctl/access/access_cluster.h"
 
 #include "base/digest.h"
@@ -182,6 +182,17 @@ static int delete_user(struct ctl *ctl, struct slice user)
     return send_change(ctl, METHOD_USER_DELETE, request);
 }
 
+/* A random password would lock the account too, but no later import could tell it from a known one. */
+static int remove_password(struct ctl *ctl, const struct access_item *user)
+{
+    int code = delete_user(ctl, user->name);
+    code = code == CTL_OK ? add_user(ctl, user) : code;
+    for (size_t i = 0; code == CTL_OK && i < user->role_count; i++) {
+        code = grant_role(ctl, user->name, user->roles[i]);
+    }
+    return code;
+}
+
 /* ---- limits and quotas ----------------------------------------------------------------------- */
 
 static int set_rule(struct ctl *ctl, const struct access_item *item)
@@ -226,6 +237,8 @@ int access_apply(struct ctl *ctl, const struct access *cluster, const struct acc
         return revoke_role(ctl, name, step->role);
     case OP_REVOKE_PERMISSION:
         return revoke_permission(ctl, name, &step->permission);
+    case OP_REMOVE_PASSWORD:
+        return remove_password(ctl, step->item);
     case OP_DELETE_USER:
         return delete_user(ctl, name);
     case OP_DELETE_ROLE:

@@ -24,6 +24,10 @@ FALLIBLE access_load_snapshot(struct disk *disk, const char *path, struct access
 int access_check_rules(struct ctl *ctl, const struct access *access);
 /* Completes the users of `access`. Only a snapshot has their secrets, so it downloads one to a temporary file. */
 int access_load_secrets(struct ctl *ctl, struct access *access);
+/* Sets the user's `has_no_password` or `may_have_password` from the error of a failed login, or neither if the error
+ * shows nothing, as while authentication is disabled. */
+int access_probe_password(struct ctl *ctl, struct access_item *user);
+int access_read_auth_status(struct ctl *ctl, bool *is_enabled_out);
 
 /* Calls outcome_begin_changes() unless the step has certainly had no effect. */
 int access_apply(struct ctl *ctl, const struct access *cluster, const struct access *file,

@@ -3,6 +3,7 @@
 
 #include "base/text/gotime.h"
 #include "programs/common/backup_read.h"
+#include "programs/common/outcome.h"
 #include "programs/common/pager.h"
 #include "programs/common/read_source.h"
 
@@ -66,7 +67,7 @@ static int read_until_stable(struct ctl *ctl, struct access *access)
         access_fini(access);
         access_init(access);
         code = access_load(ctl, access);
-        access_write(access, false, &text);
+        access_write(access, ACCESS_YAML, false, &text);
         is_stable = slice_eq(buf_slice(&text), buf_slice(&previous_text));
         buf_fini(&previous_text);
         previous_text = text;
@@ -114,7 +115,9 @@ int access_export_run(const struct command_call *call)
                    : read_cluster(call, &export.access);
     }
     if (code == CTL_OK) {
-        access_write(&export.access, pflag_bool(flags, "with-secrets"), &ctl->out);
+        bool is_json = outcome_is_json(ctl) && !pflag_bool(flags, "yaml");
+        access_write(&export.access, is_json ? ACCESS_JSON : ACCESS_YAML,
+                     pflag_bool(flags, "with-secrets"), &ctl->out);
     }
     access_fini(&export.access);
     return code;

@@ -90,6 +90,8 @@ static enum action describe_step(const struct access_step *step, struct buf *out
         readable_line(step->role, SIZE_MAX, out);
     } else if (step->op == OP_SET_PASSWORD) {
         buf_append_str(out, ": password");
+    } else if (step->op == OP_REMOVE_PASSWORD) {
+        buf_append_str(out, ": password, by recreating the user");
     }
     return step->op >= OP_NARROW_PERMISSION ? ACTION_DELETE
            : is_update || old != NULL       ? ACTION_UPDATE
@@ -182,6 +184,27 @@ static bool needs_stored_hashes(const struct access_import *import)
     return false;
 }
 
+/* Finds out whether the existing users that are to have no password may have one. */
+static int probe_passwords(struct access_import *import)
+{
+    struct ctl *ctl = import->ctl;
+    int code = CTL_OK;
+    for (size_t i = 0; code == CTL_OK && i < import->file.count; i++) {
+        const struct access_item *wanted = &import->file.items[i];
+        struct access_item *user = access_find(&import->cluster, wanted->kind, wanted->name);
+        if (!wanted->has_no_password || user == NULL) {
+            continue;
+        }
+        code = access_probe_password(ctl, user);
+        if (code == CTL_OK && !user->has_no_password && !user->may_have_password) {
+            outcome_note(
+                ctl, "whether %s has a password is not checked while authentication is disabled",
+                name_of(ctl, user));
+        }
+    }
+    return code;
+}
+
 /* Returns true if all members accept a password hash. Compatibility: etcd 3.4 ignores the hash of a request, and would
  * set the empty password. An unresponsive member can run 3.4 only in a cluster with 3.5, or with etcd.c, which sends it
  * a random password instead. */
@@ -221,13 +244,16 @@ static bool has_step(const struct access_import *import, enum access_op op)
     return false;
 }
 
-/* Returns why a password is not set, or NULL. */
+/* Returns why a password is not set or removed, or NULL. */
 static const char *reason_to_skip_password(const struct access_import *import,
                                            const struct access_step *step, bool is_hash_accepted)
 {
     if (step->before != NULL &&
         access_must_stay_admin(&import->cluster, &import->options, step->item->name)) {
         return "that could lock you out; change it with `etcdctl user passwd`";
+    }
+    if (step->op == OP_REMOVE_PASSWORD) {
+        return NULL;
     }
     if (step->before != NULL && step->before->has_no_password) {
         return "the user was created with no_password; delete it first";
@@ -242,14 +268,15 @@ static void drop_unsafe_passwords(struct access_import *import)
     size_t kept = 0;
     for (size_t i = 0; i < import->count; i++) {
         const struct access_step *step = &import->steps[i];
-        const char *obstacle = step->op == OP_SET_PASSWORD
+        const char *obstacle = step->op == OP_SET_PASSWORD || step->op == OP_REMOVE_PASSWORD
                                    ? reason_to_skip_password(import, step, is_hash_accepted)
                                    : NULL;
         if (obstacle == NULL) {
             import->steps[kept++] = *step;
         } else {
-            outcome_omit(import->ctl, "the password of %s is not set: %s",
-                         name_of(import->ctl, step->item), obstacle);
+            outcome_omit(import->ctl, "the password of %s is not %s: %s",
+                         name_of(import->ctl, step->item),
+                         step->op == OP_SET_PASSWORD ? "set" : "removed", obstacle);
         }
     }
     import->count = kept;
@@ -294,14 +321,54 @@ static int check_rule_steps(struct access_import *import)
     return ctl__rule_require_enforcement(import->ctl);
 }
 
+/* Returns the item that the cluster has after the import, or NULL. */
+static const struct access_item *find_result(const struct access_import *import,
+                                             enum access_kind kind, struct slice name)
+{
+    const struct access_item *item = access_find(&import->file, kind, name);
+    bool stays = !import->options.prunes || slice_eq_str(name, ACCESS_ROOT);
+    return item == NULL && stays ? access_find(&import->cluster, kind, name) : item;
+}
+
+/* Reports what is legitimate, but keeps the result from protecting what it seems to. Unchanged items count too, so
+ * that a drift check reports the same. */
+static int note_weak_protection(const struct access_import *import)
+{
+    struct ctl *ctl = import->ctl;
+    const struct access *sides[] = {&import->file, &import->cluster};
+    uint64_t quota_sum = 0;
+    bool is_enabled = false;
+    for (size_t side = 0; side < ARRAY_LEN(sides); side++) {
+        for (size_t i = 0; i < sides[side]->count; i++) {
+            const struct access_item *item = &sides[side]->items[i];
+            if (item->kind != ACCESS_RULE || find_result(import, ACCESS_RULE, item->name) != item) {
+                continue;
+            }
+            quota_sum += ctl__rule_reserved_bytes(&item->rule);
+            if (item->rule.scope == RULE_USER &&
+                find_result(import, ACCESS_USER, item->rule.subject) == NULL) {
+                ctl__rule_note_unknown_user(ctl, &item->rule);
+            }
+        }
+    }
+    ctl__rule_note_overcommitment(ctl, quota_sum);
+    int code = access_read_auth_status(ctl, &is_enabled);
+    if (code == CTL_OK && !is_enabled) {
+        outcome_note(ctl,
+                     "authentication is disabled, so every client may read and write all keys");
+    }
+    return code;
+}
+
 static int make_plan(struct access_import *import)
 {
     struct ctl *ctl = import->ctl;
     struct errbuf why;
     int code = access_load(ctl, &import->cluster);
     code = code == CTL_OK ? access_check_rules(ctl, &import->cluster) : code;
-    if (code == CTL_OK && needs_stored_hashes(import)) {
-        code = access_load_secrets(ctl, &import->cluster);
+    if (code == CTL_OK) {
+        code = needs_stored_hashes(import) ? access_load_secrets(ctl, &import->cluster)
+                                           : probe_passwords(import);
     }
     if (code != CTL_OK) {
         return code;
@@ -319,7 +386,8 @@ static int make_plan(struct access_import *import)
     for (size_t i = 0; i < import->count; i++) {
         warn_about_step(ctl, &import->steps[i]);
     }
-    return has_step(import, OP_SET_RULE) ? check_rule_steps(import) : CTL_OK;
+    code = note_weak_protection(import);
+    return code == CTL_OK && has_step(import, OP_SET_RULE) ? check_rule_steps(import) : code;
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -376,6 +444,7 @@ static int run_plan(struct access_import *import)
 {
     struct ctl *ctl = import->ctl;
     uint64_t deletions = 0;
+    ctl__flush(ctl); /* The notes precede the steps. */
     for (size_t i = 0; i < import->count; i++) {
         deletions += import->steps[i].op >= OP_NARROW_PERMISSION;
         if (import->is_dry_run) {

@@ -5,11 +5,14 @@
 #include "client/download.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pb_text.h"
+#include "codec/proto/status.h"
 #include "programs/common/pager.h"
 #include "programs/common/scratch.h"
 #include "programs/etcdctl/rules.h"
 
 #include "auth.pb-c.h"
+
+#include <inttypes.h>
 
 static void add_role(struct access *access, struct slice name, Authpb__Permission *const *list,
                      size_t count)
@@ -159,6 +162,53 @@ int access_check_rules(struct ctl *ctl, const struct access *access)
     return code;
 }
 
+/* Tries to log in with a random password. *out is one of the three errors that describe the user or the cluster. */
+static int fail_to_log_in(struct ctl *ctl, struct slice name, enum status *out)
+{
+    static const enum status expected[] = {STATUS_AUTH_NOT_ENABLED, STATUS_NO_PASSWORD_USER,
+                                           STATUS_AUTH_FAILED};
+    Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
+    request.name = pb_text_escape(&ctl->arena, name);
+    request.password = arena_printf(&ctl->arena, "%016" PRIx64, env_random_u64(ctl->env));
+    struct ctl_rpc rpc = {
+        .method = METHOD_AUTHENTICATE, .request = &request, .deadline = ctl__deadline(ctl)};
+    const char *error = ctl__call(ctl, ctl->client, &rpc) ? "any password is accepted" : rpc.error;
+    for (size_t i = 0; i < ARRAY_LEN(expected); i++) {
+        if (strstr(error, status_text(expected[i])) != nullptr) {
+            *out = expected[i];
+            return CTL_OK;
+        }
+    }
+    return ctl__fail(ctl, CTL_ERROR, "cannot check how users log in: %s", error);
+}
+
+int access_probe_password(struct ctl *ctl, struct access_item *user)
+{
+    enum status status = STATUS_OK;
+    int code = fail_to_log_in(ctl, user->name, &status);
+    user->has_no_password = status == STATUS_NO_PASSWORD_USER;
+    user->may_have_password = status == STATUS_AUTH_FAILED;
+    return code;
+}
+
+int access_read_auth_status(struct ctl *ctl, bool *is_enabled_out)
+{
+    const Etcdserverpb__AuthStatusRequest request = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
+    struct ctl_rpc rpc = {
+        .method = METHOD_AUTH_STATUS, .request = &request, .deadline = ctl__deadline(ctl)};
+    enum status status = STATUS_OK;
+    if (ctl__call(ctl, ctl->client, &rpc)) {
+        *is_enabled_out = ((const Etcdserverpb__AuthStatusResponse *)rpc.reply)->enabled;
+        return CTL_OK;
+    }
+    /* Compatibility: etcd 3.4 has no AuthStatus. */
+    int code = rpc.status == GRPC_UNIMPLEMENTED
+                   ? fail_to_log_in(ctl, SLICE_EMPTY, &status)
+                   : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
+    *is_enabled_out = status != STATUS_AUTH_NOT_ENABLED;
+    return code;
+}
+
 /* ---- from a snapshot ------------------------------------------------------------------------- */
 
 struct snapshot_scan {
@@ -259,6 +309,7 @@ static FALLIBLE copy_secrets(const struct access *snapshot, struct access *acces
         }
         user->password_hash = access_keep(access, stored->password_hash);
         user->has_no_password = stored->has_no_password;
+        user->may_have_password = !stored->has_no_password;
     }
     return ERR_OK;
 }

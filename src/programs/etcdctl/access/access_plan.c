@@ -124,7 +124,7 @@ static FALLIBLE check_role_exists(const struct access_planner *planner,
     return err;
 }
 
-/* Adds the steps that create a user, set the password, and grant and revoke roles. */
+/* Adds the steps that create a user, set or remove the password, and grant and revoke roles. */
 static FALLIBLE plan_user(struct access_planner *planner, struct access_step step)
 {
     const struct access_item *user = step.item;
@@ -136,6 +136,10 @@ static FALLIBLE plan_user(struct access_planner *planner, struct access_step ste
     if (user->password_hash.len > 0 &&
         (before == NULL || !slice_eq(before->password_hash, user->password_hash))) {
         step.op = OP_SET_PASSWORD;
+        add_step(planner, step);
+    }
+    if (user->has_no_password && before != NULL && before->may_have_password) {
+        step.op = OP_REMOVE_PASSWORD;
         add_step(planner, step);
     }
     step.op = OP_GRANT_ROLE;

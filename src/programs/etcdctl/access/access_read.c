@@ -9,7 +9,6 @@
  *   - {quota: a/, max_bytes: 1MB} */
 #include "programs/etcdctl/access/access.h"
 
-#include "base/digest.h"
 #include "base/text/size.h"
 #include "client/client_rpc.h"
 #include "codec/yaml.h"
@@ -17,93 +16,52 @@
 #include "programs/common/output/readable.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
-#include <stdio.h>
-
-#define STANDARD_TAG_PREFIX "tag:yaml.org,2002:"
-#define FIELD_COLUMNS 40
+#include <strings.h>
 
 struct parser {
     struct access *access;
-    const char *name;
+    struct records *records;
     struct errbuf *why;
 };
 
-__attribute__((format(printf, 3, 4))) static FALLIBLE reject(const struct parser *parser,
-                                                             uint64_t line, const char *format, ...)
-{
-    struct errbuf problem;
-    va_list args;
-    va_start(args, format);
-    vsnprintf(problem.text, sizeof(problem.text), format, args);
-    va_end(args);
-    return errf(parser->why, ERR_INVALID, "%s:%" PRIu64 ": %s", parser->name, line, problem.text);
-}
+#define REJECT(parser, line, ...) records_fail((parser)->records, line, (parser)->why, __VA_ARGS__)
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
-/* Returns true if `name` is in `known`, a list of names separated by ", ". */
-static bool is_known_field(struct slice name, const char *known)
-{
-    struct slice each;
-    for (struct slice rest = slice_str(known); rest.len > 0;) {
-        rest = slice_split(rest, ',', &each);
-        if (slice_eq(name, slice_skip(each, each.data[0] == ' '))) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Rejects a mapping with a duplicate field, or with one that is not in `known`. */
+/* Rejects a map with a field that is not in `known`, or that has no value. An unset variable of a template leaves that. */
 static FALLIBLE check_fields(const struct parser *parser, const struct yaml_node *map,
                              const char *known)
 {
     for (size_t i = 0; i < map->count; i++) {
         const struct yaml_node *name = map->pairs[i].key;
-        if (!is_known_field(name->text, known)) {
-            struct buf shown = {0};
-            readable_line(name->text, FIELD_COLUMNS, &shown);
-            enum err err = reject(parser, name->line, "unknown field \"%s\"; this entry takes %s",
-                                  buf_cstr(&shown), known);
-            buf_fini(&shown);
-            return err;
+        if (!records_is_listed(name->text, known)) {
+            return REJECT(parser, name->line, "unknown field \"%s\"; this entry takes %s",
+                          readable_name(&parser->access->arena, name->text), known);
         }
-        for (size_t k = 0; k < i; k++) {
-            if (slice_eq(map->pairs[k].key->text, name->text)) {
-                return reject(parser, name->line,
-                              "duplicate field \"%s\": each entry must start with \"- \"",
-                              (const char *)name->text.data);
-            }
+        if (map->pairs[i].value->kind == YAML_KIND_NULL) {
+            return REJECT(
+                parser, name->line, "\"%s\" has no value%s", (const char *)name->text.data,
+                records_is_listed(name->text, "roles, permissions") ? "; for none, write []" : "");
         }
     }
     return ERR_OK;
 }
 
-/* Reads a scalar as it is written, so that names such as 007 and "no" are not converted to a number or a Boolean. */
+/* Reads a scalar as it is written, so that names such as 007 and "no" are not converted to a number or a Boolean.
+ * JSON has no tag !!binary, so binary data can also be written as {"base64": "..."}. */
 static FALLIBLE read_bytes(const struct parser *parser, const struct yaml_node *node,
                            const char *field, struct slice *out)
 {
-    if (node->tag != NULL && strcmp(node->tag, STANDARD_TAG_PREFIX "binary") == 0) {
-        struct buf bytes = {0};
-        enum err err = base64_decode(node->text, &bytes);
-        *out = access_keep(parser->access, buf_slice(&bytes));
-        buf_fini(&bytes);
-        return err == ERR_OK ? ERR_OK
-                             : reject(parser, node->line, "invalid base64 in \"%s\"", field);
-    }
-    if (node->tag != NULL && !slice_starts(slice_str(node->tag), SLICE(STANDARD_TAG_PREFIX))) {
-        return reject(parser, node->line,
-                      "unsupported YAML tag in \"%s\": quote a string that starts with \"!\"",
+    const struct yaml_node *encoded = node->count == 1 ? yaml_find(node, "base64") : nullptr;
+    node = encoded != nullptr ? encoded : node;
+    if (node->kind == YAML_KIND_NULL ||
+        (node->kind == YAML_KIND_BOOL &&
+         strcasecmp((const char *)node->text.data, node->boolean ? "true" : "false") == 0)) {
+        return REJECT(parser, node->line, "\"%s\" must be a string, and not null, true or false",
                       field);
     }
-    if (node->kind == YAML_KIND_NULL) {
-        return reject(parser, node->line, "\"%s\" has no value", field);
-    }
-    if (node->kind == YAML_KIND_LIST || node->kind == YAML_KIND_MAP) {
-        return reject(parser, node->line, "\"%s\" must be a string: quote it", field);
-    }
-    *out = access_keep(parser->access, node->text);
+    TRY(records_read_bytes(parser->records, node, field, encoded != nullptr, out, parser->why));
+    *out = access_keep(parser->access, *out);
     return ERR_OK;
 }
 
@@ -111,7 +69,22 @@ static FALLIBLE read_nonempty(const struct parser *parser, const struct yaml_nod
                               const char *field, struct slice *out)
 {
     TRY(read_bytes(parser, node, field, out));
-    return out->len > 0 ? ERR_OK : reject(parser, node->line, "\"%s\" is empty", field);
+    return out->len > 0 ? ERR_OK : REJECT(parser, node->line, "\"%s\" is empty", field);
+}
+
+/* Rejects what may be meant as a switch, like etcdctl's --prefix and --from-key. `from_key: 1` would grant nearly all
+ * keys. */
+static FALLIBLE read_key(const struct parser *parser, const struct yaml_node *map,
+                         const char *field, struct slice *out)
+{
+    const struct yaml_node *node = yaml_find(map, field);
+    if (node->kind == YAML_KIND_BOOL ||
+        (node->kind == YAML_KIND_INT && strcmp(field, "from_key") == 0)) {
+        return REJECT(parser, node->line,
+                      "\"%s\" takes a key, and is not a switch; if that is the key, quote it",
+                      field);
+    }
+    return read_bytes(parser, node, field, out);
 }
 
 static FALLIBLE read_optional_bool(const struct parser *parser, const struct yaml_node *map,
@@ -119,22 +92,22 @@ static FALLIBLE read_optional_bool(const struct parser *parser, const struct yam
 {
     const struct yaml_node *node = yaml_find(map, field);
     if (node != NULL && node->kind != YAML_KIND_BOOL) {
-        return reject(parser, node->line, "\"%s\" must be true or false", field);
+        return REJECT(parser, node->line, "\"%s\" must be true or false", field);
     }
     *out = node != NULL && node->boolean;
     return ERR_OK;
 }
 
-/* Returns the list in `field`. An absent or null field counts as an empty list. */
+/* Returns the list in `field`. An absent field counts as an empty list. */
 static FALLIBLE read_list(const struct parser *parser, const struct yaml_node *map,
                           const char *field, const struct yaml_node **out)
 {
     static const struct yaml_node empty = {.kind = YAML_KIND_LIST};
     const struct yaml_node *node = yaml_find(map, field);
-    *out = node == NULL || node->kind == YAML_KIND_NULL ? &empty : node;
+    *out = node == NULL ? &empty : node;
     return (*out)->kind == YAML_KIND_LIST
                ? ERR_OK
-               : reject(parser, (*out)->line, "\"%s\" must be a list, such as [a, b]", field);
+               : REJECT(parser, (*out)->line, "\"%s\" must be a list, such as [a, b]", field);
 }
 
 /* ---- roles and users ------------------------------------------------------------------------- */
@@ -152,22 +125,25 @@ static FALLIBLE read_range(const struct parser *parser, const struct yaml_node *
     TRY(read_optional_bool(parser, map, "all_keys", &is_all));
     if ((prefix != NULL) + (from != NULL) + (key != NULL) + is_all != 1 ||
         (end != NULL && key == NULL)) {
-        return reject(parser, map->line,
+        return REJECT(parser, map->line,
                       "a permission needs exactly one of prefix, key, key with range_end, from_key "
                       "and all_keys");
     }
     if (key != NULL) {
-        TRY(read_bytes(parser, key, "key", &out->key));
-        return end == NULL ? ERR_OK : read_nonempty(parser, end, "range_end", &out->end);
+        TRY(read_key(parser, map, "key", &out->key));
+        TRY(end == NULL ? ERR_OK : read_key(parser, map, "range_end", &out->end));
+        return end == NULL || out->end.len > 0
+                   ? ERR_OK
+                   : REJECT(parser, end->line, "\"range_end\" is empty");
     }
     /* Start from all keys: a single NUL byte is the lowest key, and as a range end it means no upper bound. */
     out->key = out->end = nul_key;
     if (prefix == NULL) {
-        return from == NULL ? ERR_OK : read_bytes(parser, from, "from_key", &out->key);
+        return from == NULL ? ERR_OK : read_key(parser, map, "from_key", &out->key);
     }
-    TRY(read_bytes(parser, prefix, "prefix", &out->key));
+    TRY(read_key(parser, map, "prefix", &out->key));
     if (out->key.len == 0) { /* The usual cause is an unset variable. */
-        return reject(parser, prefix->line,
+        return REJECT(parser, prefix->line,
                       "the prefix is empty; to grant all keys, write all_keys: true");
     }
     out->end = client_prefix_end(&parser->access->arena, out->key);
@@ -178,9 +154,10 @@ static FALLIBLE read_permission(const struct parser *parser, const struct yaml_n
                                 struct access_permission *out)
 {
     if (map->kind != YAML_KIND_MAP) {
-        return reject(parser, map->line,
+        return REJECT(parser, map->line,
                       "expected a permission such as {access: read, prefix: a/}");
     }
+    TRY(records_resolve_map(parser->records, map, &map, parser->why));
     TRY(check_fields(parser, map, "access, prefix, key, range_end, from_key, all_keys"));
     const struct yaml_node *rights = yaml_find(map, "access");
     for (out->rights = ACCESS_READ; rights != NULL && out->rights <= ACCESS_READWRITE;
@@ -189,7 +166,7 @@ static FALLIBLE read_permission(const struct parser *parser, const struct yaml_n
             return read_range(parser, map, out);
         }
     }
-    return reject(parser, map->line, "\"access\" must be read, write or readwrite");
+    return REJECT(parser, map->line, "\"access\" must be read, write or readwrite");
 }
 
 static FALLIBLE read_role(const struct parser *parser, const struct yaml_node *map)
@@ -200,7 +177,7 @@ static FALLIBLE read_role(const struct parser *parser, const struct yaml_node *m
     TRY(read_nonempty(parser, yaml_find(map, "role"), "role", &name));
     TRY(read_list(parser, map, "permissions", &list));
     if (list->count > 0 && slice_eq_str(name, ACCESS_ROOT)) {
-        return reject(parser, list->line,
+        return REJECT(parser, list->line,
                       "the role root may do everything, and takes no permissions");
     }
     struct access_item *role = access_add(parser->access, ACCESS_ROLE, name);
@@ -231,12 +208,12 @@ static FALLIBLE read_user(const struct parser *parser, const struct yaml_node *m
     }
     TRY(read_bytes(parser, hash, "password_hash", &user->password_hash));
     if (!access_is_hash(user->password_hash)) {
-        return reject(
+        return REJECT(
             parser, hash->line,
             "\"password_hash\" must be a bcrypt hash of 60 characters, which starts with $2");
     }
     return user->has_no_password
-               ? reject(parser, hash->line, "password_hash and no_password exclude each other")
+               ? REJECT(parser, hash->line, "password_hash and no_password exclude each other")
                : ERR_OK;
 }
 
@@ -255,14 +232,14 @@ static FALLIBLE read_limit_subject(const struct parser *parser, const struct yam
         rule->scope++;
     }
     if (rule->scope == RULE_QUOTA || (rule->subject.len == 0) != (rule->scope == RULE_DEFAULT)) {
-        return reject(parser, node->line,
+        return REJECT(parser, node->line,
                       "\"limit\" must be `user NAME`, `address RANGE` or `default`");
     }
     if (rule->scope != RULE_ADDRESS) {
         return ERR_OK;
     }
     if (!address_range_parse(rule->subject, &rule->range)) {
-        return reject(parser, node->line, "expected an IP address, or a range such as 10.0.0.0/8");
+        return REJECT(parser, node->line, "expected an IP address, or a range such as 10.0.0.0/8");
     }
     struct buf canonical = {0};
     address_range_write(&rule->range, &canonical);
@@ -276,14 +253,14 @@ static FALLIBLE read_bound(const struct parser *parser, const struct yaml_node *
 {
     const char *field = rule_bound_field(bound);
     bool is_size = bound == RULE_MAX_BYTES || bound == RULE_WRITE_BYTES || bound == RULE_READ_BYTES;
-    struct slice text = SLICE_EMPTY;
+    struct slice text = node->text;
     struct errbuf cause;
-    TRY(read_bytes(parser, node, field, &text));
+    TRY(node->tag == nullptr ? ERR_OK : read_bytes(parser, node, field, &text));
     if ((slice_to_u64(text, out) == ERR_OK && *out <= INT64_MAX) ||
         (is_size && size_parse(text, INT64_MAX, out, &cause) == ERR_OK)) {
         return ERR_OK;
     }
-    return reject(parser, node->line, "\"%s\" must be %s", field,
+    return REJECT(parser, node->line, "\"%s\" must be %s", field,
                   is_size ? "a size, such as 1000000 or 1MB" : "a non-negative integer");
 }
 
@@ -292,8 +269,15 @@ static FALLIBLE read_rule(const struct parser *parser, const struct yaml_node *m
     const struct yaml_node *prefix = yaml_find(map, "quota");
     struct rule rule = {0};
     if (prefix != NULL) {
-        TRY(check_fields(parser, map, "quota, max_bytes, max_keys, report_only"));
-        TRY(read_bytes(parser, prefix, "quota", &rule.subject));
+        bool is_all = false;
+        TRY(check_fields(parser, map, "quota, all_keys, max_bytes, max_keys, report_only"));
+        TRY(read_key(parser, map, "quota", &rule.subject));
+        TRY(read_optional_bool(parser, map, "all_keys", &is_all));
+        if (is_all != (rule.subject.len == 0)) {
+            return REJECT(parser, prefix->line, "%s",
+                          is_all ? "a quota with all_keys must have the prefix \"\""
+                                 : "the prefix is empty; to limit all keys, add all_keys: true");
+        }
         rule.scope = RULE_QUOTA;
     } else {
         TRY(check_fields(parser, map,
@@ -310,11 +294,11 @@ static FALLIBLE read_rule(const struct parser *parser, const struct yaml_node *m
     }
     TRY(read_optional_bool(parser, map, "report_only", &rule.is_report_only));
     if (rule.bounds == 0) {
-        return reject(parser, map->line, "the entry sets no bound, such as %s",
+        return REJECT(parser, map->line, "the entry sets no bound, such as %s",
                       rule_bound_field(prefix != NULL ? RULE_MAX_BYTES : RULE_REQUESTS));
     }
     if (rule.subject.len > RULE_SUBJECT_MAX) {
-        return reject(parser, map->line, "the name or prefix is longer than %d bytes",
+        return REJECT(parser, map->line, "the name or prefix is longer than %d bytes",
                       RULE_SUBJECT_MAX);
     }
     struct buf key = {0};
@@ -338,7 +322,7 @@ static FALLIBLE read_item(const struct parser *parser, const struct yaml_node *m
     } else if (yaml_find(map, "limit") != NULL || yaml_find(map, "quota") != NULL) {
         TRY(read_rule(parser, map));
     } else {
-        return reject(parser, map->line, "%s",
+        return REJECT(parser, map->line, "%s",
                       yaml_find(map, "key") != NULL
                           ? "this entry is a key; import keys without --access"
                           : "an entry needs one of the fields role, user, limit and quota, "
@@ -356,7 +340,7 @@ static FALLIBLE check_unique(const struct parser *parser)
         if (a->kind == b->kind && slice_eq(a->name, b->name)) {
             struct buf name = {0};
             access_write_name(a, &name);
-            enum err err = reject(parser, MAX(a->line, b->line), "%s is also on line %" PRIu64,
+            enum err err = REJECT(parser, MAX(a->line, b->line), "%s is also on line %" PRIu64,
                                   buf_cstr(&name), MIN(a->line, b->line));
             buf_fini(&name);
             return err;
@@ -368,17 +352,17 @@ static FALLIBLE check_unique(const struct parser *parser)
 FALLIBLE access_read(struct access *access, const char *name, text_input_read_fn *read, void *ctx,
                      struct errbuf *why)
 {
-    const struct parser parser = {.access = access, .name = name, .why = why};
     struct records *records = records_new(name, RECORDS_TEXT, read, ctx);
+    const struct parser parser = {.access = access, .records = records, .why = why};
     const struct yaml_node *map = NULL;
     enum err err = ERR_OK;
-    while (err == ERR_OK && (err = records_next_node(records, &map, why)) == ERR_OK) {
+    while (err == ERR_OK && (err = records_next_entry(records, &map, why)) == ERR_OK) {
         err = read_item(&parser, map);
     }
-    records_free(&records);
-    if (err != ERR_EOF) {
-        return err;
+    if (err == ERR_EOF) {
+        access_sort(access);
+        err = check_unique(&parser);
     }
-    access_sort(access);
-    return check_unique(&parser);
+    records_free(&records);
+    return err;
 }

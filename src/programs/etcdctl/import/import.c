@@ -117,7 +117,7 @@ static int read_and_sort_records(struct import *import, struct records *records)
                      consul_flags_count);
     }
     if (records_omission(records) != NULL) {
-        outcome_omit(import->ctl, "%s is incomplete: %s", import->name, records_omission(records));
+        outcome_omit(import->ctl, "%s", records_omission(records));
     }
     return sorter_finish(import->input, &why) == ERR_OK ? CTL_OK
                                                         : import__spool_failed(import, &why);
