@@ -210,6 +210,18 @@ def after_a_compaction_everything_is_copied_again():
 
 
 @test
+def a_compacted_first_revision_is_an_error_with_a_checkpoint_too():
+    source, target = pair()
+    for value in "abc":
+        ctl(source, "put", "k", value)
+    ctl(source, "compaction", str(revision(source)))
+    with with_checkpoint(source, target, "--rev=2") as mirror:
+        status, said = mirror.ended()
+    contains(said, "compacted")
+    equal((status, keys(target)), (1, {}))
+
+
+@test
 def a_mirror_without_a_checkpoint_stops_when_its_source_is_replaced():
     source, target = pair()
     ctl(source, "put", "k", "original")

@@ -1,6 +1,6 @@
 /* `etcdctl make-mirror` copies all keys of a prefix at one revision, and then replicates every later change.
  *
- * It has three more flags than upstream etcdctl (mirror_priv.h): --checkpoint resumes where the mirror stopped, --prune
+ * It has more flags than upstream etcdctl (mirror_priv.h): --checkpoint resumes where the mirror stopped, --prune
  * deletes keys that the source does not have, and --leases copies the leases of the keys. With --rev, upstream writes
  * keys under different names, because it handles --dest-prefix only before a full copy. This command always maps the
  * prefixes in the same way.
@@ -11,7 +11,7 @@
  *   none                           a full copy; with --rev, no copy, and changes from that revision
  *   of an unfinished copy          the rest of that copy
  *   of a finished copy             the changes after its revision
- *   compacted in the source        a new full copy (mirror->must_copy)
+ *   compacted in the source        a new full copy (mirror->must_copy), unless it would keep deleted keys
  *   other cluster, or ahead        none: the source was restored or replaced, so the command fails
  *
  * It then follows the source's changes. After MIRROR_AGAIN or MIRROR_RELOAD, which are negative, the command makes a
@@ -23,8 +23,13 @@
 #include "client/range_pager.h"
 #include "client/watcher.h"
 #include "codec/proto/pb.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
+#include "programs/common/output/readable.h"
 #include "programs/etcdctl/commands.h"
+#include "state/rule.h"
+
+#include <inttypes.h>
 
 static const char mirror_long[] =
     "Copies all keys, then replicates every change and deletion until it is stopped. Prints the "
@@ -32,11 +37,12 @@ static const char mirror_long[] =
     "of keys written every 30 s.\n\n"
     "With --checkpoint, it records its progress in a destination key, resumes from there after a\n"
     "restart, and waits for an unreachable source or destination. If the source has compacted the\n"
-    "missed changes, it copies all keys again; --prune then also deletes the destination keys "
-    "that\n"
-    "were deleted from the source.";
+    "missed changes, it copies all keys again. If the destination then has keys that the source\n"
+    "lacks, it needs --prune to delete them or --accept-partial to keep them, and otherwise exits.";
 
 static const struct pflag_spec mirror_flags[] = {
+    {"accept-partial", 0, PFLAG_BOOL, "false",
+     "after a compaction, continue although the destination may keep deleted keys", NULL},
     {"prefix", 0, PFLAG_STRING, "", "mirror only the keys with this prefix (default: all keys)",
      NULL},
     {"rev", 0, PFLAG_INT64, "0", "skip the initial copy and mirror changes from this revision",
@@ -143,12 +149,11 @@ static int fail_source_replaced(const struct mirror *mirror,
         mirror->ctl, CTL_ERROR,
         "mirroring stopped: the source was restored or replaced (it is cluster %llx at revision "
         "%lld, but the destination has cluster %llx up to revision %lld); to overwrite the "
-        "destination with this source, %s%.*s%s",
+        "destination with this source, %s%s%s",
         (unsigned long long)header->cluster_id, (long long)header->revision,
         (unsigned long long)mirror->position.cluster_id, (long long)mirror->position.revision,
         has_checkpoint ? "delete the destination's checkpoint key \"" : "start the mirror again",
-        (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
-        has_checkpoint ? "\"" : "");
+        readable_name(&mirror->ctl->arena, mirror->checkpoint_key), has_checkpoint ? "\"" : "");
 }
 
 /* ---- the copy -------------------------------------------------------------------------------- */
@@ -161,6 +166,10 @@ struct copy {
     struct slice target_end;
     struct progress progress;
     uint64_t count; /* keys read from the source so far */
+    /* A comparison writes nothing, and counts the keys that --prune would delete. */
+    bool is_comparison;
+    uint64_t extra_count;
+    const char *first_extra; /* for a message; in the ctl's arena */
 };
 
 /* Deletes the destination's keys in [copy->target_from, end) that are not in the source's `page`. */
@@ -188,8 +197,13 @@ static int prune_up_to(struct copy *copy, const Etcdserverpb__RangeResponse *pag
                 order = slice_cmp(key, mirror__target_key(mirror, &copy->arena,
                                                           pb_bytes(page->kvs[source_index]->key)));
             }
-            if (order != 0 && !slice_eq(key, mirror->checkpoint_key)) {
+            if (order == 0 || slice_eq(key, mirror->checkpoint_key)) {
+                continue;
+            }
+            if (!copy->is_comparison) {
                 code = mirror__add_delete(mirror, key);
+            } else if (!rule_is_key(key) && copy->extra_count++ == 0) {
+                copy->first_extra = readable_name(&mirror->ctl->arena, key);
             }
         }
         arena_reset(&arena);
@@ -230,13 +244,13 @@ static int copy_page(struct copy *copy)
     if (is_from_other_cluster(mirror, page->header)) {
         return fail_source_replaced(mirror, page->header);
     }
-    if (mirror->prunes) {
+    if (mirror->prunes || copy->is_comparison) {
         code = prune_up_to(copy, page,
                            source->has_more
                                ? mirror__target_key(mirror, &copy->arena, buf_slice(&source->from))
                                : copy->target_end);
     }
-    if (code == CTL_OK) {
+    if (code == CTL_OK && !copy->is_comparison) {
         code = copy_keys(copy, page);
     }
     copy->count += page->n_kvs;
@@ -245,40 +259,73 @@ static int copy_page(struct copy *copy)
     return code;
 }
 
-/* Copies the source's keys at mirror->position.revision, starting after the key mirror->position.copied_to. */
-static int copy_all(struct mirror *mirror)
+/* Passes through the source's keys at mirror->position.revision, starting after the key mirror->position.copied_to. */
+static int copy_pages(struct copy *copy)
 {
-    struct copy copy = {.mirror = mirror, .progress = {.ctl = mirror->ctl, .unit = "keys"}};
+    struct mirror *mirror = copy->mirror;
     struct arena range_arena;
     struct slice target_from;
     int code = CTL_OK;
-    arena_init(&copy.arena);
+    copy->progress = (struct progress){.ctl = mirror->ctl, .unit = "keys"};
+    arena_init(&copy->arena);
     arena_init(&range_arena);
-    range_pager_init(&copy.source, mirror->prefix, client_prefix_end(&range_arena, mirror->prefix),
+    range_pager_init(&copy->source, mirror->prefix, client_prefix_end(&range_arena, mirror->prefix),
                      mirror->position.revision);
-    copy.source.limit_max = PAGE_KEYS_MAX;
-    prefix_range(&range_arena, mirror->target_prefix, &target_from, &copy.target_end);
+    copy->source.limit_max = PAGE_KEYS_MAX;
+    copy->source.keys_only = copy->is_comparison;
+    prefix_range(&range_arena, mirror->target_prefix, &target_from, &copy->target_end);
     if (mirror->position.copied_to.len > 0) {
-        range_pager_start_after(&copy.source, mirror->position.copied_to);
-        target_from = mirror__target_key(mirror, &range_arena, buf_slice(&copy.source.from));
+        range_pager_start_after(&copy->source, mirror->position.copied_to);
+        target_from = mirror__target_key(mirror, &range_arena, buf_slice(&copy->source.from));
     }
-    buf_append_slice(&copy.target_from, target_from);
-    while (copy.source.has_more && code == CTL_OK) {
-        code = copy_page(&copy);
+    buf_append_slice(&copy->target_from, target_from);
+    while (copy->source.has_more && code == CTL_OK) {
+        code = copy_page(copy);
     }
-    progress_end(&copy.progress);
-    if (code == CTL_OK) {
-        code = mirror__flush(mirror);
-    }
+    progress_end(&copy->progress);
+    range_pager_fini(&copy->source);
+    buf_fini(&copy->target_from);
+    arena_fini(&range_arena);
+    arena_fini(&copy->arena);
+    return code;
+}
+
+static int copy_all(struct mirror *mirror)
+{
+    int code = copy_pages(&(struct copy){.mirror = mirror});
+    code = code == CTL_OK ? mirror__flush(mirror) : code;
     if (code == CTL_OK) {
         mirror->position.copied_to = SLICE_EMPTY;
         code = mirror__write_checkpoint(mirror);
     }
-    range_pager_fini(&copy.source);
-    buf_fini(&copy.target_from);
-    arena_fini(&range_arena);
-    arena_fini(&copy.arena);
     return code;
+}
+
+/* Refuses a new copy without --prune if the destination has keys that the source lacks. They may have been deleted in
+ * the compacted revisions, or belong to another writer. The check precedes the copy's first write, after which the
+ * checkpoint no longer shows that changes were missed. */
+static int check_no_deletion_is_missed(struct mirror *mirror, struct arena *arena)
+{
+    struct copy comparison = {.mirror = mirror, .is_comparison = true};
+    const struct mirror_checkpoint position = mirror->position;
+    int64_t checkpoint_mod_revision = mirror->checkpoint_mod_revision;
+    bool has_checkpoint = false;
+    int code = copy_pages(&comparison);
+    if (code != CTL_OK || comparison.extra_count == 0) {
+        return code;
+    }
+    /* If another mirror is active, the keys may just be newer than the compared revision. */
+    code = mirror__load_checkpoint(mirror, arena, &has_checkpoint);
+    if (code != CTL_OK || mirror->checkpoint_mod_revision != checkpoint_mod_revision) {
+        return code == CTL_OK ? MIRROR_RELOAD : code;
+    }
+    mirror->position = position;
+    outcome_omit(mirror->ctl,
+                 "the source has compacted changes that the mirror has missed, and lacks %" PRIu64
+                 " of the destination's keys, such as %s; --prune deletes them",
+                 comparison.extra_count, comparison.first_extra);
+    ctl__flush(mirror->ctl);
+    return outcome_approve(mirror->ctl, 0);
 }
 
 /* Reads the source's cluster ID and current revision. */
@@ -435,7 +482,9 @@ static int follow_changes(struct mirror *mirror)
             code = apply_queued(&change_stream);
         }
     }
-    if (code == CTL_OK && has_checkpoint && change_stream.is_compacted) {
+    /* Without a stored checkpoint, the compacted revision is that of --rev, and a new attempt would fail again. */
+    if (code == CTL_OK && has_checkpoint && mirror->checkpoint_mod_revision != 0 &&
+        change_stream.is_compacted) {
         mirror->must_copy = true;
         code = MIRROR_AGAIN;
     } else if (code == CTL_OK) {
@@ -503,13 +552,19 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
     if (has_checkpoint && !mirror->must_copy) {
         must_copy = mirror->position.copied_to.len > 0;
     } else if (has_checkpoint) {
+        int64_t checkpoint_revision = mirror->position.revision;
+        mirror->position = source_now;
+        mirror->must_copy = false;
+        code = mirror->prunes ? CTL_OK : check_no_deletion_is_missed(mirror, arena);
+        if (code != CTL_OK) {
+            return code;
+        }
         LOG_WARN(&ctl->log,
                  "the source cluster has compacted the revisions after the mirror's checkpoint; "
                  "copying all keys again",
-                 log_i64("checkpoint-revision", mirror->position.revision),
+                 log_i64("checkpoint-revision", checkpoint_revision),
                  log_i64("source-revision", source_now.revision),
                  log_bool("prune", mirror->prunes));
-        mirror->position = source_now;
     } else if (start_revision > 1) {
         must_copy = false;
         mirror->position = source_now;

@@ -17,6 +17,7 @@
 #include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "codec/proto/pb.h"
+#include "programs/common/output/readable.h"
 #include "programs/etcdctl/rules.h"
 
 /* Small values share a transaction up to this size. A larger one, up to etcd's request limit (1.5 MiB), is sent
@@ -105,19 +106,17 @@ static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct s
         !read_base64_field(json, "dest_prefix", arena, &target_prefix) ||
         !read_base64_field(json, "copied_to", arena, &position->copied_to)) {
         return ctl__fail(mirror->ctl, CTL_ERROR,
-                         "cannot resume mirroring: the checkpoint key \"%.*s\" on the destination "
+                         "cannot resume mirroring: the checkpoint key \"%s\" on the destination "
                          "cluster has an invalid value",
-                         (int)mirror->checkpoint_key.len,
-                         (const char *)mirror->checkpoint_key.data);
+                         readable_name(arena, mirror->checkpoint_key));
     }
     if (!slice_eq(prefix, mirror->prefix) || !slice_eq(target_prefix, mirror->target_prefix)) {
         return ctl__fail(
             mirror->ctl, CTL_ERROR,
-            "the checkpoint key \"%.*s\" belongs to a mirror with other prefixes (source \"%.*s\", "
-            "destination \"%.*s\"): give this mirror a checkpoint key of its own",
-            (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
-            (int)prefix.len, (const char *)prefix.data, (int)target_prefix.len,
-            (const char *)target_prefix.data);
+            "the checkpoint key \"%s\" belongs to a mirror with other prefixes (source \"%s\", "
+            "destination \"%s\"): give this mirror a checkpoint key of its own",
+            readable_name(arena, mirror->checkpoint_key), readable_name(arena, prefix),
+            readable_name(arena, target_prefix));
     }
     position->revision = (int64_t)revision;
     return CTL_OK;
@@ -234,9 +233,9 @@ static int handle_checkpoint_conflict(struct mirror *mirror, struct arena *arena
         }
     }
     return ctl__fail(mirror->ctl, CTL_ERROR,
-                     "mirroring stopped: another client changed the key \"%.*s\", which records "
+                     "mirroring stopped: another client changed the key \"%s\", which records "
                      "the mirror's progress on the destination cluster (it was %s)",
-                     (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
+                     readable_name(arena, mirror->checkpoint_key),
                      stored != NULL && stored->n_kvs == 1
                          ? "overwritten by a mirror of another cluster"
                          : "deleted");
