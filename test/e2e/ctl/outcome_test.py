@@ -11,7 +11,7 @@ import subprocess
 
 import grpc
 
-from harness import BUILD, ETCDCTL, WAIT_SECONDS, Server, ctl, equal, run, scratch, test
+from harness import BUILD, ETCDCTL, WAIT_SECONDS, Server, ctl, equal, run, scratch, test, wait_until
 import backup_files
 from datadir import must
 from pbtiny import Client, message, parse
@@ -261,6 +261,102 @@ def writers_succeed_only_with_all_of_the_changes():
             check([name], condition)
 
 
+ACCESS = [{"role": "app", "permissions": [{"access": "read", "prefix": "app/"}]}, {"user": "ann", "roles": ["app"]}]
+# For each condition: the entries that replace or join those of ACCESS, whether the import must succeed, and what it must note.
+ACCESS_CONDITIONS = {
+    "nothing": ([], True, []),
+    "no password": ([{"user": "ann", "roles": ["app"], "no_password": True}], True, []),
+    "no password for root": ([{"user": "root", "roles": ["root"], "no_password": True}], False, []),
+    "switch": ([{"role": "app", "permissions": [{"access": "read", "from_key": True}]}], False, []),
+    "null list": ([{"user": "ann", "roles": None}], False, []),
+    "empty quota": ([{"quota": "", "max_keys": 1}], False, []),
+    "overcommitted": ([{"quota": "a/", "max_bytes": 2 ** 27}, {"quota": "b/", "max_bytes": 2 ** 27 + 1}], True, ["overcommitted"]),
+    "fully committed": ([{"quota": "a/", "max_bytes": 2 ** 28}, {"quota": "b/", "max_bytes": 2 ** 40, "report_only": True}], True, []),
+    "unknown user": ([{"limit": "user ann", "watchers": 1}, {"limit": "user anne", "watchers": 1}], True, ["anne does not exist"]),
+    "authentication off": ([], True, ["authentication is disabled"]),
+}
+
+
+def check_access(condition):
+    changes, succeeds, notes = ACCESS_CONDITIONS[condition]
+    entries = list({next(iter(entry.items())): entry for entry in ACCESS + changes}.values())
+    site = Site()
+    site.flags = ["--user=root:pw"] * (condition != "authentication off")
+    for words in ["user add root:pw", "user add ann:pw", "role add old", "user grant-role ann old"] + ["auth enable"] * len(site.flags):
+        ctl(site.server, *words.split())
+
+    def state():
+        return json.loads(ctl(site.server, *site.flags, "export", "--access", "--with-secrets", "-w", "json")[1])
+
+    def load(*flags):
+        status, out, err = ctl(site.server, *site.flags, "import", "--access", BOUND, *flags, "-w", "json", stdin=json.dumps(entries), check=False)
+        said = json.loads(out).get("notes", [])
+        equal((len(said), [note for note in notes if note not in str(said)]), (len(notes), []), f"{condition}: {err}")
+        return status
+    before = state()
+    assert load("--dry-run", "--exit-code") != 0, condition
+    status = load()
+    equal(status == 0, succeeds, condition)
+    if status != 0:
+        equal((status == PARTIAL, state()), (False, before), condition)
+    else:
+        after = state()
+        equal([entry for entry in entries if not any(entry.items() <= one.items() for one in after)], [], condition)
+        has_password = not any(entry.get("no_password") for entry in entries)
+        equal(ctl(site.server, "--user=ann:pw", "get", "app/a", check=False)[0] == 0, has_password, condition)
+        equal(load("--dry-run", "--exit-code"), 0, condition)
+        equal(site.server.metric("etcdc_quota_overcommitted"), "overcommitted" in notes, condition)
+    site.client.close()
+    site.server.stop()
+
+
+@test
+def an_access_file_succeeds_only_if_the_cluster_then_does_what_it_says():
+    for condition in ACCESS_CONDITIONS:
+        check_access(condition)
+
+
+def check_mirror(missed, is_compacted, flags):
+    """A mirror has no final status, so running on counts as success."""
+    source, target = Site(), Site()
+    command = [ETCDCTL, "--endpoints", source.url, "make-mirror", "--prefix=app/", "--checkpoint=mirror", "--dest-user=ann:secret", target.url]
+    what = f"{missed}, compacted: {is_compacted}, {flags}"
+
+    def follow(words):
+        """Returns the error, or None once the mirror has the source's last revision."""
+        with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as mirror:
+            mirror.expect_exit(1)
+            wait_until(lambda: mirror.poll() is not None or
+                       f'"revision":{max(source.states)},"prefix":"YXBwLw==","dest_prefix":"YXBwLw=="}}' in ctl(target.server, "get", "mirror")[1], what)
+            has_stopped = mirror.poll() is not None
+            mirror.terminate()
+            error = mirror.communicate()[1]
+        return error if has_stopped else None
+    source.write({"app/a": "1", "app/b": "1"})
+    before = source.now()
+    equal(follow(command), None, what)
+    for changes in missed, {"app/c": "2"}, {"app/c": "3"}:
+        source.write(changes)
+    if is_compacted:
+        ctl(source.server, "compaction", "--physical", str(max(source.states)))
+    error = follow(command + flags)
+    if error is None:
+        equal(target.stored(), source.now(), what)
+    else:
+        equal((is_compacted, None in missed.values(), flags, target.stored(), "secret" in error), (True, True, [], before, False), error)
+        assert "app/b; --prune" in error and error.endswith(" --accept-partial\n"), error
+        equal((follow([*command, "--accept-partial"]), target.stored()), (None, before | source.now()), what)
+    for site in source, target:
+        site.client.close()
+        site.server.stop()
+
+
+@test
+def a_mirror_continues_only_with_all_of_the_changes():
+    for case in (({"app/b": None}, False, []), ({"app/b": "2"}, True, []), ({"app/b": None}, True, ["--prune"]), ({"app/b": None}, True, [])):
+        check_mirror(*case)
+
+
 @test
 def a_script_deletes_nothing_without_a_bound():
     for name in "import", "revert":
@@ -313,6 +409,26 @@ def commands_with_prose_report_it_as_json():
                               text=True, check=False)
         (outcome,) = objects(done.stdout)
         equal((done.returncode, outcome["outcome"], bool(outcome["report"] or outcome["accept"])), (status, ["complete", "failed"][status], True), words)
+
+
+@test
+def names_stay_text_in_messages_and_suggested_commands():
+    name, odd = "m\x1b[2J\nforged", "it's  $(echo a) \x1b\u202e"
+    server = Server(name=name).start()
+    backup = os.path.join(scratch("backup"), odd)
+    os.mkdir(backup)
+    outputs = [ctl(server, *words, stdin='{"key": "a", "value": "x", "\\u001b": 1}', check=False) for words in (
+        ["diagnose", "--duration=1s", "--backup-dir", backup], ["import", f"--prune={odd}"], ["member", "list", "--status"],
+        ["member", "list", "--status", "-w", "table"], ["endpoint", "compare"], ["backup", "status", backup], ["backup", "list", backup],
+        ["backup", "verify", backup], ["import", f"{backup}/absent"], ["limit", "set", "user", odd, "--watchers=1"], ["limit", "list"])]
+    server.stop()
+    texts = [out + err for _, out, err in outputs]
+    texts.append(subprocess.run([f"{BUILD}/etcdutl", "force-new-cluster", "--data-dir", server.data_dir, f"--copy-dir={backup}/old"],
+                                capture_output=True, text=True, check=True).stdout)
+    equal([text for text in texts if any(raw in text for raw in ("\x1b", "\u202e", "\nforged"))], [])
+    for text, start, wanted in (texts[0], "Run: etcdctl backup status ", backup), (texts[1], "run: etcdctl ", f"--prune={odd}"):
+        words = text.split(start)[1].splitlines()[0]
+        assert wanted in subprocess.run(["bash", "-c", f"printf '%s\\n' {words}"], capture_output=True, text=True, check=True).stdout.split("\n"), text
 
 
 run()
