@@ -210,6 +210,28 @@ def after_a_compaction_everything_is_copied_again():
 
 
 @test
+def a_copy_that_stops_while_it_prunes_is_not_taken_for_complete():
+    source, target = pair()
+    fill(source, 200)
+    with with_checkpoint(source, target) as mirror:
+        until(lambda: keys(target), keys(source), mirror)
+        await_checkpoint(source, target, mirror)
+    ctl(source, "del", "a/", "--prefix")
+    ctl(source, "put", "b", "new")
+    ctl(source, "compaction", str(revision(source)))
+    first_write = revision(target) + 1
+    with with_checkpoint(source, target, "--prune") as mirror:
+        until(lambda: (keys(target), "copy" in ctl(target, "get", CHECKPOINT)[1]), (keys(source), False), mirror)
+    # Return to a state as after the copy's first transaction, which has only deletions.
+    ctl(target, "put", CHECKPOINT, ctl(target, "get", CHECKPOINT, f"--rev={first_write}", "--print-value-only")[1].strip())
+    ctl(target, "put", "a/00199", "199")
+    with with_checkpoint(source, target) as mirror:
+        contains(mirror.ended()[1], "such as a/00199")
+    with with_checkpoint(source, target, "--prune") as mirror:
+        until(lambda: keys(target), keys(source), mirror)
+
+
+@test
 def a_compacted_first_revision_is_an_error_with_a_checkpoint_too():
     source, target = pair()
     for value in "abc":

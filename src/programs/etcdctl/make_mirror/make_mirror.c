@@ -295,15 +295,15 @@ static int copy_all(struct mirror *mirror)
     int code = copy_pages(&(struct copy){.mirror = mirror});
     code = code == CTL_OK ? mirror__flush(mirror) : code;
     if (code == CTL_OK) {
+        mirror->position.copy = MIRROR_COPY_NONE;
         mirror->position.copied_to = SLICE_EMPTY;
         code = mirror__write_checkpoint(mirror);
     }
     return code;
 }
 
-/* Refuses a new copy without --prune if the destination has keys that the source lacks. They may have been deleted in
- * the compacted revisions, or belong to another writer. The check precedes the copy's first write, after which the
- * checkpoint no longer shows that changes were missed. */
+/* Refuses a repeated copy without --prune if the destination has keys that the source lacks. They may have been
+ * deleted in the compacted revisions, or belong to another writer. */
 static int check_no_deletion_is_missed(struct mirror *mirror, struct arena *arena)
 {
     struct copy comparison = {.mirror = mirror, .is_comparison = true};
@@ -531,7 +531,6 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
     struct ctl *ctl = mirror->ctl;
     struct mirror_checkpoint source_now = {0};
     bool has_checkpoint = false;
-    bool must_copy = true;
     int code = CTL_OK;
     if (mirror->checkpoint_key.len > 0) {
         code = mirror__load_checkpoint(mirror, arena, &has_checkpoint);
@@ -549,30 +548,27 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
         header.revision = source_now.revision;
         return fail_source_replaced(mirror, &header);
     }
-    if (has_checkpoint && !mirror->must_copy) {
-        must_copy = mirror->position.copied_to.len > 0;
-    } else if (has_checkpoint) {
-        int64_t checkpoint_revision = mirror->position.revision;
-        mirror->position = source_now;
-        mirror->must_copy = false;
-        code = mirror->prunes ? CTL_OK : check_no_deletion_is_missed(mirror, arena);
-        if (code != CTL_OK) {
-            return code;
-        }
+    if (has_checkpoint && mirror->must_copy) {
         LOG_WARN(&ctl->log,
                  "the source cluster has compacted the revisions after the mirror's checkpoint; "
-                 "copying all keys again",
-                 log_i64("checkpoint-revision", checkpoint_revision),
+                 "resuming requires copying all keys again",
+                 log_i64("checkpoint-revision", mirror->position.revision),
                  log_i64("source-revision", source_now.revision),
                  log_bool("prune", mirror->prunes));
-    } else if (start_revision > 1) {
-        must_copy = false;
+        mirror->position = source_now;
+        mirror->position.copy = MIRROR_COPY_REPEATED;
+    } else if (!has_checkpoint && start_revision > 1) {
         mirror->position = source_now;
         mirror->position.revision = start_revision - 1;
-    } else {
+    } else if (!has_checkpoint) {
         mirror->position = source_now;
+        mirror->position.copy = MIRROR_COPY_FIRST;
     }
     mirror->must_copy = false;
+    bool must_copy = mirror->position.copy != MIRROR_COPY_NONE;
+    if (mirror->position.copy == MIRROR_COPY_REPEATED && !mirror->prunes) {
+        code = check_no_deletion_is_missed(mirror, arena);
+    }
     if (has_checkpoint && !must_copy && mirror->leases != NULL) {
         code = mirror_leases_resume(mirror->leases, recopy_key);
         code = code == CTL_OK ? mirror__flush(mirror) : code;

@@ -20,11 +20,15 @@
 /* Another mirror has advanced the checkpoint, so discard the pending operations and resume from it. */
 #define MIRROR_RELOAD (-2)
 
+/* The full copy that is in progress. A repeated one makes up for changes that the source has compacted. */
+enum mirror_copy : uint8_t { MIRROR_COPY_NONE, MIRROR_COPY_FIRST, MIRROR_COPY_REPEATED };
+
 /* The checkpoint, which the destination stores as JSON. */
 struct mirror_checkpoint {
-    uint64_t cluster_id; /* the source's */
-    int64_t revision;    /* the destination has all changes up to it */
-    /* The last key copied by an unfinished full copy at `revision`; otherwise empty. */
+    uint64_t cluster_id;   /* the source's */
+    int64_t revision;      /* the destination has all changes up to it */
+    enum mirror_copy copy; /* at `revision` */
+    /* The last key of that copy so far. It is empty while the copy has only pruned. */
     struct slice copied_to;
 };
 

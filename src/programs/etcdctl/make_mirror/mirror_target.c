@@ -10,7 +10,7 @@
  * Changes collect in the pending transaction (mirror->ops) until it is full or flushed. The checkpoint is JSON, with
  * the prefixes and the key in base64:
  *
- *   {"cluster_id":"hex","revision":7,"prefix":"...","dest_prefix":"...","copied_to":"..."} */
+ *   {"cluster_id":"hex","revision":7,"prefix":"...","dest_prefix":"...","copy":"first","copied_to":"..."} */
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "base/digest.h"
@@ -73,7 +73,9 @@ static void checkpoint_format(const struct mirror *mirror, struct buf *out)
     json_put_i64(&json, "revision", mirror->position.revision);
     json_put_base64(&json, "prefix", mirror->prefix);
     json_put_base64(&json, "dest_prefix", mirror->target_prefix);
-    if (mirror->position.copied_to.len > 0) {
+    if (mirror->position.copy != MIRROR_COPY_NONE) {
+        json_put_str(&json, "copy",
+                     mirror->position.copy == MIRROR_COPY_FIRST ? "first" : "repeated");
         json_put_base64(&json, "copied_to", mirror->position.copied_to);
     }
     json_end(&json);
@@ -119,6 +121,12 @@ static int checkpoint_parse(struct mirror *mirror, struct arena *arena, struct s
             readable_name(arena, target_prefix));
     }
     position->revision = (int64_t)revision;
+    /* Release 0.6 marks an unfinished copy only with "copied_to". */
+    struct slice copy = json_string_or(json_get(json, "copy"),
+                                       position->copied_to.len > 0 ? SLICE("first") : SLICE_EMPTY);
+    position->copy = copy.len == 0                 ? MIRROR_COPY_NONE
+                     : slice_eq_str(copy, "first") ? MIRROR_COPY_FIRST
+                                                   : MIRROR_COPY_REPEATED;
     return CTL_OK;
 }
 
