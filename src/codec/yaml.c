@@ -283,7 +283,8 @@ static enum err load_scalar(struct loader *loader, struct yaml_node *node)
         slice_eq_str(node->text, "<<") &&
         (tag == NULL ? is_plain
                      : strcmp(tag, "!") == 0 || strcmp(tag, "tag:yaml.org,2002:merge") == 0);
-    bool forced = tag != NULL && strcmp(tag, YAML_STR_TAG) == 0;
+    bool forced = tag != NULL &&
+                  (strcmp(tag, YAML_STR_TAG) == 0 || strcmp(tag, "tag:yaml.org,2002:binary") == 0);
     if ((is_plain || tag != NULL) && !forced) {
         if (!resolve_word(node)) {
             resolve_number(node);

@@ -111,6 +111,7 @@ def json_and_merge_keys_mean_the_same_as_plain_yaml():
   permissions: [&read {access: read, prefix: 007}, {<<: *read, prefix: "\U0001f600"}]
 - &user {user: no, roles: [!!binary AQ==], no_password: true}
 - {<<: *user, user: b}
+- {quota: !!binary "true", max_keys: 5}
 - {quota: "", all_keys: true, max_keys: 1000}
 """
     equal(apply(server, text)[0], 0)
@@ -118,7 +119,7 @@ def json_and_merge_keys_mean_the_same_as_plain_yaml():
     equal(entries, [{"role": {"base64": "AQ=="}, "permissions": [{"access": "read", "prefix": prefix} for prefix in ("007", "\U0001f600")]},
                     {"role": "root", "permissions": []},
                     *({"user": user, "roles": [{"base64": "AQ=="}]} for user in ("b", "no")), {"user": "root", "roles": ["root"]},
-                    {"quota": "", "all_keys": True, "max_keys": 1000}])
+                    {"quota": "", "all_keys": True, "max_keys": 1000}, {"quota": {"base64": "true"}, "max_keys": 5}])
     for form in whole, json.dumps(entries, indent="\t"), "".join(map(json.dumps, entries)):
         equal(apply(server, "[]", "--prune-all", "--max-deletes=9")[0], 0)
         equal((apply(server, form)[0], export(server)), (0, whole), form)
@@ -154,7 +155,8 @@ def random_file(draw):
     roles = {f"r{number}": {one: draw.choice(("read", "write", "readwrite")) for one in draw.sample(ranges, draw.randint(0, 3))}
              for number in draw.sample(range(4), 3)}
     users = {f"u{number}": draw.sample(sorted(roles), draw.randint(0, 2)) for number in range(3)}
-    text = "".join(f"- role: {role}\n  permissions:{'' if granted else ' []'}\n" + "".join(f"    - {{access: {kind}, {one}}}\n" for one, kind in granted.items())
+    text = "".join(f"- role: {role}\n  permissions:{'' if granted else ' []'}\n" +
+                   "".join(f"    - {{access: {kind}, {one}}}\n" for one, kind in granted.items())
                    for role, granted in roles.items())
     text += "".join(f"- user: {user}\n  roles: [{', '.join(held)}]\n" for user, held in users.items())
     return text, {user for user, held in users.items() if any("read" in kind for role in held for kind in roles[role].values())}
