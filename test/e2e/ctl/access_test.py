@@ -105,6 +105,17 @@ def a_mistake_in_the_file_changes_nothing():
 
 
 @test
+def a_quota_on_all_keys_needs_all_keys_except_in_an_export_of_0_6():
+    server = secured()
+    stored = '# etcdctl export: incomplete unless the end marker follows\n- quota: ""\n  max_keys: 1000\n# end of etcdctl export\n'
+    equal(apply(server, stored)[0], 0)
+    whole = export(server)
+    contains(whole, '- quota: ""\n  all_keys: true\n  max_keys: 1000\n')
+    refused(server, whole.replace("  all_keys: true\n", ""), 3, "the prefix is empty")
+    refused(server, whole.removesuffix("# end of etcdctl export\n"), 3, "truncated")
+
+
+@test
 def json_and_merge_keys_mean_the_same_as_plain_yaml():
     server = secured()
     text = """- role: !!binary AQ==

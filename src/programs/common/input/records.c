@@ -540,6 +540,11 @@ FALLIBLE records_next(struct records *records, struct record *out, struct errbuf
     return ERR_OK;
 }
 
+bool records_is_export(const struct records *records)
+{
+    return records->evidence.is_export;
+}
+
 const char *records_omission(struct records *records)
 {
     bool has_keys_only =

@@ -27,6 +27,7 @@
 #define RECORD_LEN_MAX ((size_t)64 * 1024 * 1024)
 
 #define RECORDS_YAML_HEADER "# etcdctl export: incomplete unless the end marker follows"
+#define RECORDS_ACCESS_HEADER "# etcdctl access: incomplete unless the end marker follows"
 #define RECORDS_YAML_TRAILER "# end of etcdctl export"
 
 struct record {
@@ -78,6 +79,8 @@ FALLIBLE records_resolve_map(struct records *records, const struct yaml_node *no
 FALLIBLE records_read_bytes(struct records *records, const struct yaml_node *node,
                             const char *field, bool is_base64, struct slice *out,
                             struct errbuf *why);
+/* Returns true if the input begins with RECORDS_YAML_HEADER, as the access files that 0.6 exported do. */
+bool records_is_export(const struct records *records);
 /* Returns true if `name` is in `list`, whose names are separated by ", ". */
 bool records_is_listed(struct slice name, const char *list);
 /* Sets the message "name:line: problem", and returns ERR_INVALID. */

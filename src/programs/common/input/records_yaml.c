@@ -1,7 +1,7 @@
 /* Reads entries from a YAML list.
  *
  * To make truncation detectable, `etcdctl export` encloses its list in two comment lines, the "markers":
- * RECORDS_YAML_HEADER and RECORDS_YAML_TRAILER. The YAML parser discards comments, so feed_parser() first passes
+ * a header and RECORDS_YAML_TRAILER. The YAML parser discards comments, so feed_parser() first passes
  * each byte to scan_byte(), which checks that each header has its trailer. */
 #include "programs/common/input/records_priv.h"
 
@@ -29,10 +29,11 @@ static FALLIBLE check_line_for_markers(struct records *records, struct errbuf *w
     while (text.len > 0 && (text.data[text.len - 1] == ' ' || text.data[text.len - 1] == '\t')) {
         text.len--;
     }
-    bool is_header = slice_eq_str(text, RECORDS_YAML_HEADER);
+    bool is_header =
+        slice_eq_str(text, RECORDS_YAML_HEADER) || slice_eq_str(text, RECORDS_ACCESS_HEADER);
     if (is_header && !markers->has_content) {
         markers->marker_indent = markers->indent; /* The whole export may have been indented. */
-        records->evidence.is_export = true;
+        records->evidence.is_export = slice_eq_str(text, RECORDS_YAML_HEADER);
     }
     /* A line that is indented further can be part of a value that is itself an export. */
     if (markers->indent <= markers->marker_indent) {

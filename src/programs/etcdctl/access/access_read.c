@@ -273,6 +273,8 @@ static FALLIBLE read_rule(const struct parser *parser, const struct yaml_node *m
         TRY(check_fields(parser, map, "quota, all_keys, max_bytes, max_keys, report_only"));
         TRY(read_key(parser, map, "quota", &rule.subject));
         TRY(read_optional_bool(parser, map, "all_keys", &is_all));
+        /* Stored data: 0.6 exported a quota on all keys without the field. */
+        is_all = is_all || (rule.subject.len == 0 && records_is_export(parser->records));
         if (is_all != (rule.subject.len == 0)) {
             return REJECT(parser, prefix->line, "%s",
                           is_all ? "a quota with all_keys must have the prefix \"\""

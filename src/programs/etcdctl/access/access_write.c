@@ -120,7 +120,7 @@ void access_write(const struct access *access, enum access_format format, bool w
     struct json_writer entries = json_begin_array(&json, JSON_ESCAPE_GO);
     struct writer writer = {0};
     entries.layout = JSON_LINES;
-    buf_append_str(&writer.yaml, RECORDS_YAML_HEADER "\n");
+    buf_append_str(&writer.yaml, RECORDS_ACCESS_HEADER "\n");
     buf_append_str(&writer.yaml, access->count == 0 ? "[]\n" : "");
     for (size_t i = 0; i < access->count; i++) {
         const struct access_item *item = &access->items[i];
