@@ -98,6 +98,9 @@ static const struct embedded_file files[] = {
     {"plot.js", (const uint8_t[]){
         #embed "page/plot.js" suffix(, 0)
     }},
+    {"quotas.js", (const uint8_t[]){
+        #embed "page/quotas.js" suffix(, 0)
+    }},
     {"route.js", (const uint8_t[]){
         #embed "page/route.js" suffix(, 0)
     }},

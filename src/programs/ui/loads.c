@@ -77,9 +77,8 @@ void loads_record(struct loads *loads, const struct health *health, mono_ns now)
     }
 }
 
-static void append_delta(struct usage_delta *delta, struct buf *out)
+static void append_delta(const struct usage_delta *delta, struct buf *out)
 {
-    usage_limit(delta, LOADS_CLIENTS_MAX);
     struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
     json_put_fixed(&json, "seconds", (double)delta->interval_ns / (double)NS_PER_SEC, 3);
     json_put_fixed(&json, "loopSeconds", (double)delta->loop_ns / (double)NS_PER_SEC, 6);

@@ -1,4 +1,4 @@
-/* The "load" of each member in /ui/members: what its heaviest clients did in the last seconds.
+/* The "load" of each member in /ui/members: what its clients did in the last seconds, the heaviest first.
  *
  *   {"seconds": 3.004, "loopSeconds": 0.12, "clients": [{...}], "others": {...}}
  *   {"error": "why it is unavailable, for display"}
@@ -11,9 +11,6 @@
 #define UI_LOADS_H
 
 #include "programs/survey/health.h"
-
-/* Further clients are added to "others". */
-#define LOADS_CLIENTS_MAX 50
 
 struct loads;
 

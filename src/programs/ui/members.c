@@ -57,11 +57,46 @@ static void append_member(const struct loads *loads, const struct sample *sample
     json_end(&json);
 }
 
+static bool has_finding(const struct diagnosis *diagnosis, const char *rule, uint64_t member_id)
+{
+    for (size_t i = 0; i < diagnosis->finding_count; i++) {
+        const struct finding *finding = &diagnosis->findings[i];
+        if (finding->member_id == member_id && strcmp(finding->rule, rule) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the survey's classification. A member that starts without a quorum serves only its metrics, so if the survey
+ * has reached no member, the states come from the metrics and the findings. */
+static struct health health_of(const struct sampling_result *sampling, struct arena *arena)
+{
+    const struct sample *sample = sampling->sample;
+    struct health health = sampling->survey->health;
+    if (health.state != HEALTH_UNKNOWN || sample == nullptr) {
+        return health;
+    }
+    health.is_quorum_lost = has_finding(&sampling->diagnosis, "quorum-lost", 0);
+    health.members = arena_alloc(arena, (sample->count + 1) * sizeof(*health.members));
+    for (size_t i = 0; i < sample->count; i++) {
+        const struct member_sample *member = &sample->members[i];
+        health.members[i] = *member->health;
+        if (exposition_sum(member->metrics, "etcd_server_has_leader") == 0) {
+            health.members[i].state = HEALTH_MEMBER_NO_LEADER;
+            health.state = HEALTH_NO_LEADER;
+        } else if (member->id != 0 &&
+                   has_finding(&sampling->diagnosis, "member-down", member->id)) {
+            health.members[i].state = HEALTH_MEMBER_DOWN;
+        }
+    }
+    return health;
+}
+
 static void append_result(const struct loads *loads, const struct sampling_result *sampling,
-                          struct buf *out)
+                          const struct health *health, struct buf *out)
 {
     const struct survey_result *result = sampling->survey;
-    const struct health *health = &result->health;
     struct json_writer json = json_begin_object(out, JSON_ESCAPE_GO);
     json_open_array(&json, "members");
     for (size_t i = 0; i < health->count; i++) {
@@ -117,7 +152,8 @@ static void on_sampling(void *ctx, const struct sampling_result *outcome)
     const struct survey_result *result = outcome->survey;
     struct buf out = {0};
     list_del(&pending->link);
-    if (result->health.state == HEALTH_UNKNOWN) {
+    const struct health health = health_of(outcome, http_arena(pending->request));
+    if (health.state == HEALTH_UNKNOWN) {
         buf_append_str(&out, UI_NO_MEMBER);
         bool is_explained = client_explain_timeout(pending->ui->client, &out);
         const char *error = is_explained ? buf_cstr(&out) : result->error;
@@ -133,8 +169,8 @@ static void on_sampling(void *ctx, const struct sampling_result *outcome)
         }
     } else {
         struct loads *loads = pending->ui->members->loads;
-        loads_record(loads, &result->health, loop_now(pending->ui->options.loop));
-        append_result(loads, outcome, &out);
+        loads_record(loads, &health, loop_now(pending->ui->options.loop));
+        append_result(loads, outcome, &health, &out);
         ui__reply_json(pending->ui, pending->request, buf_slice(&out));
     }
     buf_fini(&out);

@@ -22,7 +22,7 @@
  *       "release": "0.4.0",    of etcd.c; "" for upstream etcd, and without its metrics
  *       "status": {...},       its StatusResponse, or null, which is possible in every state
  *       "endpoint": "...",     where it responded or was tried; "" if nowhere
- *       "load": {...},         its heaviest clients: see loads.h
+ *       "load": {...},         its clients: see loads.h
  *       "peerURLs": [], "clientURLs": [], "isLearner": false}],
  *    "alarms": [{"memberID": "...", "alarm": "NOSPACE"}],
  *    "failureTolerance": {"failures": 1, "reason": ""}}    only if an etcd.c leader has responded

@@ -73,6 +73,7 @@ TEST(ui_methods, these_read)
         "/v3/maintenance/status",
         "/v3/maintenance/hashkv",
         "/v3/timeline/points",
+        "/v3/rules/list",
         "/v3/space/prefixes",
         "/v3/auth/status",
         "/v3/auth/user/get",

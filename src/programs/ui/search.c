@@ -299,6 +299,7 @@ static FALLIBLE check_field_types(const struct json *json, struct errbuf *why)
         {"pattern", JSON_STRING}, {"prefix", JSON_STRING},     {"cursor", JSON_STRING},
         {"regex", JSON_BOOL},     {"ignore_case", JSON_BOOL},  {"keys", JSON_BOOL},
         {"values", JSON_BOOL},    {"show_secrets", JSON_BOOL}, {"base64", JSON_BOOL},
+        {"key", JSON_STRING},     {"range_end", JSON_STRING},
     };
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         const struct json *field = json_get(json, fields[i].name);
@@ -333,19 +334,23 @@ static FALLIBLE read_revision(const struct json *json, int64_t *out, struct errb
     return ERR_OK;
 }
 
-/* Positions the pager at the cursor, or else at the start of the prefix. */
+/* Positions the pager at the cursor, or else at the start of the range. */
 static FALLIBLE read_position(struct step *step, const struct json *json, struct errbuf *why)
 {
     struct arena *arena = http_arena(step->request);
     struct slice prefix;
+    struct slice start;
+    struct slice end;
     struct slice cursor;
     int64_t revision = 0;
     TRY(read_base64(arena, json, "prefix", &prefix, why));
     TRY(read_base64(arena, json, "cursor", &cursor, why));
-    struct slice end = client_prefix_end(arena, prefix);
+    TRY(read_base64(arena, json, "key", &start, why));
+    TRY(read_base64(arena, json, "range_end", &end, why));
+    end = end.len > 0 ? end : client_prefix_end(arena, prefix);
     if (cursor.len == 0) {
         TRY(read_revision(json_get(json, "revision"), &revision, why));
-        range_pager_init(&step->pager, prefix, end,
+        range_pager_init(&step->pager, start.len > 0 ? start : prefix, end,
                          revision > 0 ? revision : step->owner->ui->options.fixed.revision);
         return ERR_OK;
     }

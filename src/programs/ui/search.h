@@ -5,6 +5,7 @@
  *   {"pattern": "nginx",     text
  *    "base64": false,        true: the pattern is in base64, so that it can have any bytes
  *    "prefix": "L2E=",       base64; the default is all keys
+ *    "key": "L2Ev", "range_end": "L2Iv",     base64; they narrow the search to a range within the prefix
  *    "regex": false,         false: a substring; true: a Perl-compatible regular expression
  *    "ignore_case": false,
  *    "keys": true,           searches key names
@@ -28,7 +29,7 @@
  *    "masked": 2,            Secrets in this step whose masked data was not searched
  *    "encrypted": 0,         values in this step that are encrypted at rest, and so cannot match
  *    "scanned": 2000,        keys searched by this step and all previous ones
- *    "total": 1000000,       keys under the prefix
+ *    "total": 1000000,       keys to search
  *    "revision": "42",       the revision that all steps read
  *    "cursor": "..."}        absent after the last step
  *

@@ -129,6 +129,7 @@ static void serve_info(struct ui *ui, struct http_request *request)
     json_put_str(&json, "separator", ui->options.separator);
     json_put_strs(&json, "endpoints", cluster->endpoints, cluster->endpoint_count);
     json_put_str(&json, "user", cluster->username == NULL ? "" : cluster->username);
+    json_put_text(&json, "commonName", buf_slice(&ui->common_name));
     json_put_str(&json, "version", ui->options.version);
     if (ui->options.fixed.revision != 0) {
         json_open_object(&json, "fixed");
@@ -314,6 +315,19 @@ static bool has_secret(struct http_request *request, void *)
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
 /* Sets up TLS if a certificate is given, and otherwise requires a loopback address. */
+/* Without --user, the cluster takes the user's name from the client certificate. The web UI needs it to read its grants. */
+static FALLIBLE read_common_name(struct ui *ui, struct errbuf *why)
+{
+    const struct tls_options *options = &ui->options.cluster.tls;
+    struct tls *tls = nullptr;
+    if (options->cert_file != nullptr && options->cert_file[0] != 0) {
+        TRY(tls_new(ui->options.env, ui->options.loop, options, &tls, why));
+        (void)tls_own_common_name(tls, &ui->common_name); /* It stays empty if there is none. */
+        tls_destroy(&tls);
+    }
+    return ERR_OK;
+}
+
 static FALLIBLE open_tls(struct ui *ui, struct errbuf *why)
 {
     const struct ui_options *options = &ui->options;
@@ -386,6 +400,7 @@ static FALLIBLE start_server(struct ui *ui, struct errbuf *why)
         .grpc_ctx = ui,
     };
     TRY(open_tls(ui, why));
+    TRY(read_common_name(ui, why));
     ui->options.cluster.is_inspector = ui->options.cluster.endpoint_count == 1;
     TRY(client_new(ui->options.env, ui->options.loop, &ui->options.cluster, &ui->client, why));
     client_login(ui->client, on_login, ui);
@@ -457,6 +472,7 @@ void ui_free(struct ui **ui)
     ui_members_free(&old->members);
     client_free(&old->client);
     tls_destroy(&old->tls);
+    buf_fini(&old->common_name);
     arena_fini(&old->arena);
     mem_free(old);
     *ui = NULL;

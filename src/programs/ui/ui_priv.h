@@ -21,7 +21,8 @@ struct ui {
     struct arena arena; /* freed with the ui */
     struct client *client;
     struct http_server *server;
-    struct tls *tls; /* for the browser; NULL: no TLS */
+    struct tls *tls;        /* for the browser; NULL: no TLS */
+    struct buf common_name; /* of the certificate for the cluster, or empty */
     struct gateway_host gateway;
     struct guard guard;
     const char *address;

@@ -2,12 +2,14 @@
 import functools
 import re
 import signal
+import time
 import urllib.parse
 from typing import Any
 
 from harness import Server, binaries, contains, ctl, equal, long_tier, run, test
-from browser import Browser, Page
+from browser import DESK, Browser, Page
 from certificates import Authority, SecureServer
+from cluster import Cluster
 from ui_common import call, encoded, put, value_of
 
 
@@ -113,6 +115,28 @@ def a_backslash_that_is_no_escape_writes_no_key() -> None:
 
 
 @test
+def a_question_applies_only_to_what_it_has_shown() -> None:
+    server, browser = visit("keys")
+    put_all(server, {"twin/a": "0", "twin/b": "0"})  # Both have the same revision.
+    press(browser, "New key")
+    fill_in(browser, ".editor input", "twin/a")
+    for field, text in ((".editor input", "twin/b"), ("textarea", "mine"), (".editor input[inputmode]", "3600")):
+        press(browser, "Create")
+        browser.shows("This key already exists", ".conflict")
+        fill_in(browser, field, text)
+        equal(texts(browser, ".conflict"), [], field)
+    browser.script("const real = fetch; window.fetch = (path, options) => path !== '/v3/kv/txn' ? real(path, options)"
+                   ": new Promise((resolve) => window.proceed = () => resolve((window.fetch = real)(path, options)))")
+    press(browser, "Create")
+    browser.until(browser.script, "return !!window.proceed")
+    fill_in(browser, ".editor input", "twin/a")  # The name cannot change while the request is in flight.
+    browser.script("proceed()")
+    press(browser, "Overwrite with my value")
+    browser.shows("mine", ".value")
+    equal([value_of(server, "twin/a"), value_of(server, "twin/b")], [b"x", b"mine"])
+
+
+@test
 def an_edit_drops_no_lease_without_asking() -> None:
     server, browser = visit("keys")
     for key, label in (("deleted", "Create with the lease"), ("detached", "Overwrite with the lease"), ("ended", "Create without a lease")):
@@ -206,7 +230,7 @@ def leases_are_exact_and_their_keys_are_not_taken_for_an_election() -> None:
     equal(texts(browser, '[data-title="Of"]')[:3], ["3,000 s (50 min)", "9,000 s (2 h 30 min)", "90,061 s (1 d 1 h 1 min 1 s)"])
     left = texts(browser, '[data-title="Time left"]')[1]
     assert re.fullmatch(r"[89],\d{3} s \(2 h \d+ min( \d+ s)?\)", left), left
-    browser.click('[data-lease="42 1"]')
+    browser.click('[data-lease="42"]')
     browser.shows("its 1 key", "dialog")
     put(server, "services/late", "x", lease="42")
     press(browser, "Revoke", "dialog")
@@ -220,6 +244,85 @@ def leases_are_exact_and_their_keys_are_not_taken_for_an_election() -> None:
     equal(value_of(server, "services/instead"), b"x")
     press(browser, "Revoke", "dialog")
     browser.until(lambda: value_of(server, "services/instead") is None)
+
+
+def find_and_revoke_locks(lease_count: int) -> None:
+    server, browser = Server().start(), one_browser()
+    for number in range(1, lease_count + 1):
+        grant(server, ID=str(number))
+    for name, lease in (("deploy/<b>web", 0xa001), ("deploy", 0xa002), ("other", 0xa003)):
+        put(server, f"{name}/{lease:x}", "", lease=grant(server, ID=str(lease)))
+    page = Page(server.url, "--write")
+    browser.open(page, "#/leases")
+    browser.until(lambda: texts(browser, '[data-title="Prefix"]') == ["deploy/", "deploy/<b>web/", "other/"])
+    equal(texts(browser, "td .warn"), ["As a lock, it waits for deploy/<b>web/a001."])
+    press(browser, "Next")
+    browser.until(lambda: texts(browser, '[data-title="Lease"]')[0] == f"{51:016x}")
+    for text, leases in (("a003", [0xa003]), ("deploy", [0xa001, 0xa002])):
+        fill_in(browser, "#search", text)
+        browser.until(lambda leases=leases: texts(browser, '[data-title="Lease"]') == [f"{lease:016x}" for lease in leases])
+    browser.resize((375, 740))
+    try:
+        equal(browser.script("""return [...document.querySelectorAll('td')].filter((cell) => {
+            const title = getComputedStyle(cell, '::before');
+            return parseFloat(title.width) > parseFloat(getComputedStyle(cell).paddingLeft) || parseFloat(title.height) > cell.offsetHeight;
+        }).map((cell) => cell.dataset.title)"""), [], "titles that overlap")
+        browser.check()
+    finally:
+        browser.resize(DESK)
+    browser.click(f'ol [data-lease="{0xa001}"]')
+    browser.shows("deploy/<b>web/a001", "dialog")
+    press(browser, "Revoke", "dialog")
+    browser.until(lambda: texts(browser, '[data-title="Prefix"]') == ["deploy/"] and not texts(browser, "td .warn"))
+    page.stop()
+    server.stop()
+
+
+@test
+def a_lock_is_found_among_pages_of_leases_and_names_what_it_waits_for() -> None:
+    find_and_revoke_locks(60)
+
+
+@test
+@long_tier
+def a_lock_is_found_among_thousands_of_leases() -> None:
+    find_and_revoke_locks(3000)
+
+
+def point(browser: Browser, kind: str, selector: str = "", at: tuple[float, float] = (0, 0)) -> tuple[float, float]:
+    """Sends one mouse event to an element, or to a position. Returns the position."""
+    if selector:
+        at = browser.script("const {x, y} = arguments[0].getBoundingClientRect(); return [x + 60, y + 10]", browser.find(selector))
+    button = {} if kind == "mouseMoved" else {"button": "left", "clickCount": 1, "buttons": int(kind == "mousePressed")}
+    browser.driver.execute_cdp_cmd("Input.dispatchMouseEvent", {"type": kind, "x": at[0], "y": at[1], **button})
+    return at
+
+
+@test
+def rows_stay_under_the_pointer() -> None:
+    server, browser = visit("keys")
+    show(browser, "live", "aim/")
+    browser.shows("Waiting for changes")
+    put(server, "aim/z", "x")
+    browser.find('.live-row[title="aim/z"]')
+    browser.script("window.realNow = Date.now; const now = Date.now(); Date.now = () => now")  # The pointer has always just moved.
+    try:
+        point(browser, "mouseMoved", ".live-row")
+        put(server, "aim/y", "x")
+        browser.shows("2 changes")
+        equal(titles(browser, ".live-row"), ["aim/z"])
+    finally:
+        browser.script("Date.now = realNow")
+    for row, earlier in ((".live-row", "aim/b"), (".tree-row", "aim/a")):
+        at = point(browser, "mousePressed", f'{row}[title="aim/y"]')
+        try:
+            put(server, earlier, "x")
+            time.sleep(1.5)  # A view that ignores the press redraws in this time.
+        finally:
+            point(browser, "mouseReleased", at=at)
+        browser.shows("aim/y", "h2.key")
+        show(browser, "keys", "aim/z")
+        browser.find(f'.tree-row[title="{earlier}"]')
 
 
 @test
@@ -307,9 +410,10 @@ def space_follows_the_separator() -> None:
 
 @functools.cache
 def server_with_grants() -> Server:
-    server = SecureServer(*certificate(), flags=["--bcrypt-cost=4"]).start()
+    server = SecureServer(*certificate(), client=certificate()[0].sign("root", use="clientAuth"), flags=["--bcrypt-cost=4"]).start()
     put_all(server, dict.fromkeys(("/app/prod/db", "one", "r/a/1", "r/a/2", "r/b", "r/c/1", "r/c/2", "x", "z/last"), "0"))
-    for command in ("user add root:r", "user grant-role root root", "user add ann:a", "role add team", "user grant-role ann team",
+    put_all(server, {"/app/prod/lock/7": grant(server, ID="7"), "foreign/8": grant(server, ID="8")})
+    for command in ("quota set /app/prod/ --max-keys=2", "quota set foreign/ --max-keys=1", "user add root:r", "user grant-role root root", "user add ann:a", "role add team", "user grant-role ann team",
                     "role grant-permission team read one", "role grant-permission team read r/a/2 r/c/2",
                     "role grant-permission team --from-key read y", "role grant-permission team --prefix readwrite /app/prod/",
                     "role grant-permission team write /app/", "role add idle", "role grant-permission idle --prefix read /", "auth enable"):
@@ -317,11 +421,46 @@ def server_with_grants() -> Server:
     return server
 
 
+@functools.cache
+def page_of(user: str) -> Page:
+    """Ann is known by her certificate alone, and root by a password."""
+    cert, key = certificate()[0].sign("ann-ui", use="clientAuth", common_name="ann")
+    return secure_page(server_with_grants(), "--cert", cert, "--key", key, *(["--user", "root:r"] if user == "root" else []))
+
+
+@test
+def every_view_serves_a_user_with_few_grants() -> None:
+    server, browser = server_with_grants(), one_browser()
+    browser.open(page_of("ann"), "#/folder/%2Fapp%2Fprod%2F")
+    browser.shows("2 keys have this prefix")
+    browser.shows("Only the current user", ".panel")
+    equal(texts(browser, ".panel tbody tr"), ["ann\tread and write\tthe whole folder\tteam"])
+    enter(browser, "#search", "x")
+    browser.shows("7 matching keys in 7 of 7 keys", ".search-status")
+    equal(titles(browser, ".result"), ["/app/prod/db", "/app/prod/lock/7", "one", "r/a/2", "r/b", "r/c/1", "z/last"])
+    show(browser, "space")
+    browser.find(".quotas")
+    equal(dict(zip(texts(browser, '[data-title="Prefix"]'), texts(browser, 'div:not(.quotas) > table [data-title="Keys"]'))),
+          {"/app/": "2", "one": "1", "r/": "3", "z/": "1", "Total": "7"})
+    equal(texts(browser, '[data-title="Quota of"]'), ["/app/prod/"])
+    show(browser, "leases")
+    browser.shows("/app/prod/lock/", "table")
+    equal(texts(browser, '[data-title="Lease"]'), [f"{7:016x}"])
+    show(browser, "access")
+    browser.shows("team", "table")
+    equal(texts(browser, ".error"), [])
+    show(browser, "live")
+    press(browser, "r/a/2 up to r/c/2")
+    browser.shows("Waiting for changes")
+    for key in ("r/a/1", "r/b"):
+        ctl(server, *server.credentials(), "put", key, "x")
+    equal(browser.until(titles, browser, ".live-row"), ["r/b"])
+
+
 @test
 def each_kind_of_grant_opens_its_keys() -> None:
     browser = one_browser()
-    page = secure_page(server_with_grants(), "--user", "ann:a")
-    browser.open(page)
+    browser.open(page_of("ann"))
     browser.find(".tree-message button")
     equal(browser.text(".tree").strip(), "", "the tree repeats the error")
     press(browser, "one", ".tree-message")
@@ -334,19 +473,98 @@ def each_kind_of_grant_opens_its_keys() -> None:
     press(browser, "All readable ranges")
     press(browser, "y and all keys after it", ".tree-message")
     browser.until(lambda: titles(browser, ".tree-row") == ["z/", "z/last"])
-    page.stop()
 
 
 @test
-def a_folder_lists_the_grants_on_its_parts() -> None:
+def a_folder_and_a_typed_prefix_list_the_grants_on_their_parts() -> None:
     browser = one_browser()
-    page = secure_page(server_with_grants(), "--user", "root:r")
-    browser.open(page, "#/folder/%2Fapp%2F")
+    browser.open(page_of("root"), "#/folder/%2Fapp%2F")
     browser.shows("root", ".panel table")
-    equal([row.split("\t") for row in texts(browser, ".panel tbody tr")], [
+    rows = texts(browser, ".panel tbody tr")
+    equal([row.split("\t") for row in rows], [
         ["ann", "write", "only the key /app/", "team"], ["ann", "read and write", "a part: /app/prod/ and all keys with this prefix", "team"],
         ["root", "read and write", "the whole folder", "root"], ["no user", "read", "the whole folder", "idle"]])
+    show(browser, "access")
+    fill_in(browser, "#search", "/app/")
+    equal(texts(browser, "[aria-live] tbody tr"),
+          [*rows, "ann\twrite\tthis key\tteam", "root\tread and write\tthis key\troot", "no user\tread\tthis key\tidle"])
+
+
+@test
+def users_and_roles_are_read_concurrently_and_only_when_they_have_changed() -> None:
+    browser = one_browser()
+    browser.open(page_of("root"), "#/docs/tls.md")
+    browser.find(".doc h1")
+    # The first user is returned only when the second has been requested, and then a minute has passed.
+    browser.script("""const real = fetch, now = Date.now, both = Promise.withResolvers();
+        window.calls = {};
+        window.fetch = async (path, options) => {
+            calls[path] = (calls[path] ?? 0) + 1;
+            if (path === '/v3/auth/user/get' && calls[path] === 2) both.resolve(Date.now = () => now() + 60000);
+            if (path === '/v3/auth/user/get') await both.promise;
+            return real(path, options);
+        };""")
+    show(browser, "access")
+    browser.find('.page > div[data-state="current"] table')
+    equal(browser.script("return calls['/v3/auth/user/list']"), 1)
+
+
+@test
+def a_full_quota_is_shown_in_space_and_named_by_its_finding() -> None:
+    server, browser = Server().start(), one_browser()
+    for words in (("a/<b>", "--max-keys=1"), ("a/roomy/", "--max-bytes=1MB"), ("b/", "--max-keys=0", "--report-only")):
+        ctl(server, "quota", "set", *words)
+    put(server, "a/<b>1", "x")
+    page = Page(server.url)
+    browser.open(page, "#/space")
+    browser.find(".quotas")
+    equal(list(zip(*(texts(browser, f'.quotas [data-title="{title}"]') for title in ("Quota of", "Keys", "Effect")))), [
+        ("a/<b>", "1 of 1", "Writes of new keys fail."), ("a/roomy/", "no limit", "Writes that add more than 1.0 MB fail."),
+        ("b/", "0 of 0", "Report only: no write fails.")])
+    enter(browser, "#search", "a/<")
+    browser.until(lambda: texts(browser, ".space td a") == ["a/<b>", "a/<b>1"])
+    show(browser, "cluster")
+
+    def rejects_and_names() -> bool:
+        equal(ctl(server, "put", "a/<b>2", "x", check=False)[0], 1)
+        time.sleep(0.3)
+        return "a/<b> (100 %)" in browser.text('[data-rule="limit-exceeded"]')
+    browser.until(rejects_and_names)
     page.stop()
+    server.stop()
+
+
+@test
+def clients_are_paged_and_filtered_and_old_load_is_not_shown() -> None:
+    _, browser = visit("docs")
+    browser.driver.execute_async_script("""import('/ui/clients.js').then(({ClientsView}) => {
+        const clients = Array.from({length: 60}, (_, i) => ({host: btoa(`10.0.0.${i}`), requests: '9'}));
+        const member = (name, seconds) => ({id: name, name, load: {seconds, loopSeconds: 0, clients, others: {}}});
+        new ClientsView(document.querySelector('main')).onCluster({members: [member('recent', 3), member('old', 600)]}, null);
+    }).then(arguments[0])""")
+    equal(texts(browser, "section")[1].split(), ["old", "Measuring", "…"])
+    press(browser, "Next")
+    equal(texts(browser, '[data-title="Client"]'), [f"10.0.0.{number}" for number in range(50, 60)])
+    fill_in(browser, "#search", "0.7")
+    equal(texts(browser, '[data-title="Client"]'), ["10.0.0.7"])
+
+
+@test
+def a_member_that_starts_without_a_quorum_has_no_leader() -> None:
+    cluster, browser = Cluster(2, flags=["--bcrypt-cost=4"]).start(), one_browser()
+    first, second = cluster.members
+    for command in ("user add root:r", "user grant-role root root", "auth enable"):
+        ctl(first, *command.split())
+    page = Page(cluster.endpoints, "--user", "root:r")
+    browser.open(page, "#/cluster")
+    browser.until(lambda: texts(browser, ".member-state") == ["ok", "ok"])
+    cluster.kill()
+    first.start(wait=False)
+    browser.until(lambda: texts(browser, ".member-state") == ["no leader", "down"] and
+                  browser.text('[data-rule="quorum-lost"]') and "no member is available" not in browser.text().lower())
+    equal(texts(browser, '[data-title="Member"] b'), [first.name, second.name])
+    page.stop()
+    first.kill()
 
 
 @test

@@ -128,6 +128,7 @@ def users_see_what_they_may_and_a_refused_login_says_so():
     browser.open(page)
     browser.shows("uthentication failed", ".error")
     contains(browser.text(".error"), "--user NAME:PASSWORD")
+    contains(browser.find(".light.bad").text, "Authentication failed")
     page.stop()
     page = Page(server.url, "--user", "ann:a")
     browser.open(page)

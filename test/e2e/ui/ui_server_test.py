@@ -165,7 +165,7 @@ def without_write_nothing_changes() -> None:
     reads = {"/v3/kv/range", "/v3/kv/txn", "/v3/watch", "/v3/lease/timetolive", "/v3/kv/lease/timetolive", "/v3/lease/leases",
              "/v3/kv/lease/leases", "/v3/cluster/member/list", "/v3/maintenance/status", "/v3/maintenance/alarm", "/v3/maintenance/hashkv",
              "/v3/auth/status", "/v3/auth/user/get", "/v3/auth/user/list", "/v3/auth/role/get", "/v3/auth/role/list",
-             "/v3/timeline/points", "/v3/space/prefixes"}
+             "/v3/timeline/points", "/v3/rules/list", "/v3/space/prefixes"}
     server = Server().start()
     ctl(server, "put", "a", "1")
     with Ui(endpoint(server)) as ui:

@@ -2,6 +2,7 @@
  * Requests to `etcdctl ui`, which forwards those under /v3/ to the cluster. The format is that of etcd's JSON gateway:
  * int64 values are strings, bytes are base64, and zero or empty fields are omitted. A failure throws an `ApiError`.
  */
+import { afterClick } from './dom.js';
 import { SESSION_HEADERS, sessionSecret, storedSecret } from './session.js';
 
 /** @typedef {{key: string, value?: string, create_revision: string, mod_revision: string, version: string, lease?: string}} KvMessage */
@@ -9,7 +10,7 @@ import { SESSION_HEADERS, sessionSecret, storedSecret } from './session.js';
 /** @typedef {{header: Header, kvs?: KvMessage[], more?: boolean, count?: string}} RangeResponse */
 /** @typedef {{type?: 'DELETE', kv: KvMessage, prev_kv?: KvMessage}} EventMessage */
 /** @typedef {{header: Header, created?: boolean, canceled?: boolean, cancel_reason?: string, compact_revision?: string, events?: EventMessage[]}} WatchResponse */
-/** @typedef {{write: boolean, separator: string, endpoints: string[], user: string, version: string, page: number, fixed?: Fixed}} Info */
+/** @typedef {{write: boolean, separator: string, endpoints: string[], user: string, commonName: string, version: string, page: number, fixed?: Fixed}} Info */
 /** @typedef {{revision: string, at: string, backup: string}} Fixed the past state that the UI shows (src/programs/ui/undo.h) */
 /** @typedef {{version?: string, dbSize?: string, dbSizeInUse?: string, dbSizeQuota?: string, leader?: string, raftIndex?: string, raftTerm?: string, raftAppliedIndex?: string, errors?: string[], isLearner?: boolean}} Status */
 /** @typedef {{id: string, name: string, endpoint: string, peerURLs: string[], clientURLs: string[], isLearner: boolean, status: Status | null, error: string, release: string, state: MemberState, load: Load | {error: string} | null}} Member */
@@ -21,13 +22,15 @@ import { SESSION_HEADERS, sessionSecret, storedSecret } from './session.js';
 /** @typedef {{state: string, leader: string, isQuorumLost: boolean, isComplete: boolean, viaProxy: boolean, note: string, members: Member[], diagnosis: Diagnosis, alarms: {memberID?: string, alarm?: string}[], failureTolerance?: {failures: number, reason: string}}} Members */
 
 /** gRPC status codes. */
-export const PERMISSION_DENIED = 7;
+const PERMISSION_DENIED = 7;
 export const RESOURCE_EXHAUSTED = 8;
 export const UNIMPLEMENTED = 12;
 export const UNAVAILABLE = 14;
 
 /** A request without a signal of its own is abandoned after this time, which frees a connection that has fallen silent. */
 const REQUEST_MS = 30_000;
+/** A browser opens six connections, and the other views need some. */
+const CONCURRENT_REQUESTS = 4;
 
 /** Advice for an error, selected by a pattern of its message or by its gRPC code. The first match wins. */
 /** @type {[RegExp | number, string][]} */
@@ -117,6 +120,8 @@ async function send(path, options) {
     throw new ApiError('etcdctl ui does not respond.', UNAVAILABLE,
       'It has exited, or its host is unreachable. Restart it and open the address that it prints.');
   }
+  // Views redraw when a response arrives.
+  await afterClick();
   if (!response.ok) {
     throw toApiError(response.headers.get('Content-Type')?.includes('json') ? JSON.parse(text) : null, response.status);
   }
@@ -159,6 +164,21 @@ export async function write(path, request) {
 /** @param {string} sentence what has happened before the error @param {unknown} error @returns {unknown} an error that reports both */
 export function withContext(sentence, error) {
   return error instanceof ApiError ? new ApiError(`${sentence} ${error.message}`, error.code, error.advice) : error;
+}
+
+/** @param {unknown} error @returns {boolean} */
+export function isDenied(error) {
+  return error instanceof ApiError && error.code === PERMISSION_DENIED;
+}
+
+/** Reads several items concurrently. @template T, R @param {T[]} items @param {(item: T) => Promise<R>} read @returns {Promise<R[]>} in their order */
+export async function readEach(items, read) {
+  /** @type {R[]} */
+  const results = [];
+  for (let i = 0; i < items.length; i += CONCURRENT_REQUESTS) {
+    results.push(...await Promise.all(items.slice(i, i + CONCURRENT_REQUESTS).map(read)));
+  }
+  return results;
 }
 
 /** @template T @param {string} path @param {AbortSignal} [signal] @returns {Promise<T>} */

@@ -158,9 +158,4 @@ export class TextArea {
   focus() {
     this.placeCaret(0, this.pieces.length === 1 ? this.length() : 0);
   }
-
-  /** @param {boolean} isReadOnly */
-  setReadOnly(isReadOnly) {
-    this.pieces.forEach(({ field }) => field.toggleAttribute('readonly', isReadOnly));
-  }
 }

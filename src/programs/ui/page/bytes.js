@@ -71,16 +71,16 @@ export function successor(key) {
   return key + '\0';
 }
 
-/** @param {Bytes} key @param {Bytes} start @param {Bytes} end as in the API: empty for the key `start` alone */
-export function isInRange(key, start, end) {
-  return end === '' ? key === start : key >= start && (end === END || key < end);
-}
-
 /** @typedef {{start: Bytes, end: Bytes}} KeyRange `end` is excluded, and may be END */
 
 /** @param {Bytes} prefix @returns {KeyRange} */
 export function rangeOfPrefix(prefix) {
   return { start: prefix, end: prefixEnd(prefix) };
+}
+
+/** @param {{start: Bytes, end: Bytes}} keys as in the API: `end` is empty for the key `start` alone @returns {KeyRange} */
+export function toKeyRange({ start, end }) {
+  return { start, end: end || successor(start) };
 }
 
 /** @param {KeyRange} a @param {KeyRange} b @returns {KeyRange | null} the keys that are in both; null if there can be none */

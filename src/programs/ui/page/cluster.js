@@ -5,6 +5,7 @@ import { Follower } from './follow.js';
 import { blindSpotsOf, lagOf, leaderOf, LEVELS, nameOf, titleOf } from './members.js';
 import { parseMetrics, quantile, rate } from './metrics.js';
 import { Plot } from './plot.js';
+import { nameFullest } from './quotas.js';
 import { count, duration, size } from './show.js';
 
 /** @typedef {import('./api.js').Member} Member */
@@ -21,6 +22,8 @@ const learnerRole = (member) => /^7e911ca0[0-9a-f]{8}$/.test(member.id) ? 'repli
 const RULES_NAMED = 4;
 const STATUS_MS = 3000;
 const STATUS_TIMEOUT_MS = 8000;
+/** While a member hangs, each read takes two seconds, and the pause after it twice as long. */
+const STATUS_GRACE_MS = 6000;
 const METRICS_MS = 5000;
 const PLOT_MS = 2000;
 const SPAN_SECONDS = 600;
@@ -66,7 +69,7 @@ export class ClusterPoll {
     this.onResult = onResult;
     /** @type {Members | null} */
     this.cluster = null;
-    new Follower({ name: 'cluster status', element: light, signal: new AbortController().signal, intervalMs: STATUS_MS, read: () => this.read() });
+    new Follower({ name: 'cluster status', element: light, signal: new AbortController().signal, intervalMs: STATUS_MS, graceMs: STATUS_GRACE_MS, read: () => this.read() });
   }
 
   async read() {
@@ -76,6 +79,11 @@ export class ClusterPoll {
     } catch (error) {
       this.onResult(null, error);
       throw error;
+    }
+    // The finding comes from the metrics on the client port, which omit the names of prefixes.
+    const rejection = this.cluster.diagnosis.findings.find(({ command }) => command === 'etcdctl quota list');
+    if (rejection) {
+      rejection.evidence += await nameFullest();
     }
     this.cluster.members.sort((a, b) => nameOf(a) < nameOf(b) ? -1 : 1);
     this.onResult(this.cluster, null);

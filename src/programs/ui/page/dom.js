@@ -60,9 +60,36 @@ export function patch(parent, ...children) {
   patchNodes(parent, [...fragment.childNodes]);
 }
 
+/** The browser dispatches a click within this time of the release. */
+const CLICK_MS = 50;
+/** @type {PromiseWithResolvers<void> | null} */
+let press = null;
+
+// Any pointer event without the button ends a press, because a context menu or another window may take the release.
+for (const type of /** @type {const} */ (['pointerdown', 'pointermove', 'pointerup', 'pointercancel'])) {
+  document.addEventListener(type, ({ buttons, target }) => {
+    if (buttons !== 1 && press) {
+      setTimeout(press.resolve, CLICK_MS);
+      press = null;
+    } else if (buttons === 1 && type === 'pointerdown' && target instanceof Element && target.closest('a, button, summary, .tree-row')) {
+      press ??= Promise.withResolvers();
+    }
+  });
+}
+
+/** A click is lost if its element moves or is replaced while the button is down. @returns {Promise<void>} resolves when no click is in progress */
+export async function afterClick() {
+  await press?.promise;
+}
+
 /** @param {string} label @param {() => unknown} click @param {string} [className] @returns {HTMLButtonElement} */
 export function button(label, click, className) {
   return h('button', { type: 'button', class: className, click }, label);
+}
+
+/** @param {string} label @param {Attributes} attributes @returns {HTMLInputElement} the field of a view that the key / focuses */
+export function searchField(label, attributes) {
+  return h('input', { type: 'text', id: 'search', spellcheck: 'false', autocomplete: 'off', placeholder: label, 'aria-label': label, ...attributes });
 }
 
 let lastFieldId = 0;

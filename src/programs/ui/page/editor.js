@@ -45,8 +45,8 @@ export class Editor {
     this.unconfirmed = null;
     /** @type {string | null} invalid JSON that the user has agreed to save with its line breaks */
     this.acceptedText = null;
-    this.name = h('input', { type: 'text', autocomplete: 'off', spellcheck: 'false', value: keyText(prefix) });
-    this.ttl = h('input', { type: 'text', inputmode: 'numeric', autocomplete: 'off', placeholder: 'none' });
+    this.name = h('input', { type: 'text', autocomplete: 'off', spellcheck: 'false', value: keyText(prefix), input: () => this.onInput() });
+    this.ttl = h('input', { type: 'text', inputmode: 'numeric', autocomplete: 'off', placeholder: 'none', input: () => this.onInput() });
     this.area = new TextArea(this.editable.text, this.editable.label, this.editable.hint, () => this.onInput());
     this.note = h('p', { class: 'note', role: 'status' });
     this.outcome = h('div', {});
@@ -70,7 +70,8 @@ export class Editor {
 
   onInput() {
     clearTimeout(this.timer);
-    // The diff of the previous text would no longer be what Save writes.
+    // A question and a diff apply only to the name, the value and the TTL that they were shown for.
+    this.outcome.querySelector('.conflict')?.remove();
     this.review.classList.add('outdated');
     this.timer = setTimeout(() => {
       if (this.area.length() <= AUTOMATIC_MAX) {
@@ -135,9 +136,7 @@ export class Editor {
       return;
     }
     clearTimeout(this.timer);
-    this.save.disabled = true;
-    // Text that is typed while the request is in flight would be lost when the editor closes.
-    this.area.setReadOnly(true);
+    this.setBusy(true);
     let value = '';
     try {
       const key = this.options.base?.key ?? requireKey(this.name.value);
@@ -154,8 +153,13 @@ export class Editor {
       this.unconfirmed = error instanceof UnknownOutcome ? value : this.unconfirmed;
       replace(this.outcome, errorBox(error));
     }
-    this.area.setReadOnly(false);
-    this.save.disabled = false;
+    this.setBusy(false);
+  }
+
+  /** Text that is typed while a request is in flight would be lost, or would not match the question that follows. @param {boolean} isBusy */
+  setBusy(isBusy) {
+    this.save.disabled = isBusy;
+    this.element.querySelectorAll('input, textarea').forEach((field) => field.toggleAttribute('readonly', isBusy));
   }
 
   /** @param {string} title @param {import('./dom.js').Child} text @param {import('./dom.js').Child} actions @param {Node | null} [diff] */

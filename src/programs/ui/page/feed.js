@@ -1,15 +1,15 @@
 /**
- * The changes under a prefix, in order, with every gap reported.
+ * The changes in a range of keys, in order, with every gap reported.
  *
  * A watch delivers the changes, and is resumed at the next revision when it ends. Because a watch can
  * also fall silent, check() looks in the store for evidence of a change that has not arrived.
  */
 import { ApiError, UNAVAILABLE } from './api.js';
-import { countKeys, get, isCompacted, isFuture, prefixRange, range, readPosition, toEntry } from './store.js';
+import { END } from './bytes.js';
+import { countRange, encodeRange, get, isCompacted, isFuture, range, readPosition, toEntry } from './store.js';
 import { forgetTimes } from './times.js';
 import { Watch } from './watch.js';
 
-/** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./store.js').Entry} Entry */
 /**
  * @typedef {object} FeedListener
@@ -23,20 +23,20 @@ import { Watch } from './watch.js';
 const STALL_TIMEOUT_MS = 3000;
 /** The store is searched for missed changes after this much silence, and at most this often. */
 const AUDIT_MS = 2000;
-/** Upstream etcd reads every value to filter by revision. A silent watch of a larger prefix is renewed instead. */
+/** Upstream etcd reads every value to filter by revision. A silent watch of a larger range is renewed instead. */
 const AUDIT_KEYS_MAX = 5000;
 const RENEW_FACTOR = 10;
 /** A replay counts as in progress for this long after its latest change. */
 const REPLAYING_MS = 300;
 
 export class Feed {
-  /** @param {Bytes} prefix @param {number} from the first revision; 0 for the next one @param {FeedListener} listener */
-  constructor(prefix, from, listener) {
-    this.prefix = prefix;
+  /** @param {import('./bytes.js').KeyRange} keys @param {number} from the first revision; 0 for the next one @param {FeedListener} listener */
+  constructor(keys, from, listener) {
+    this.keys = keys;
     this.listener = listener;
     /** The first revision that has not been delivered. */
     this.next = from;
-    /** The prefix is known to have a change at or after this revision. */
+    /** The range is known to have a change at or after this revision. */
     this.awaitedRevision = 0;
     /** Changes up to this revision happened before the watch could deliver them. */
     this.replayedUntil = 0;
@@ -55,7 +55,7 @@ export class Feed {
 
   /** Resumes the watch if necessary. Throws unless every change that is known to exist has been delivered. */
   async check() {
-    const position = await readPosition(this.prefix);
+    const position = await readPosition(this.keys.start);
     const isBehind = this.next <= this.awaitedRevision;
     // A change that the previous check saw in the store, and that arrives only now, is too late for its arrival time to count.
     this.replayedUntil = this.position.revision;
@@ -75,7 +75,7 @@ export class Feed {
     if (this.next <= this.awaitedRevision || Date.now() - this.replayedAt < REPLAYING_MS) {
       throw new ApiError('Some changes have not arrived yet.', UNAVAILABLE, '');
     }
-    if (this.prefix === '') {
+    if (this.keys.start === '' && this.keys.end === END) {
       // Every revision after the first changes some key.
       this.awaitedRevision = position.revision > 1 ? position.revision : 0;
     } else if (this.next <= position.revision) {
@@ -125,7 +125,7 @@ export class Feed {
     }
     forgetTimes();
     this.replayedUntil = this.position.revision;
-    const watch = new Watch({ ...prefixRange(this.prefix), start_revision: String(this.next) },
+    const watch = new Watch({ ...encodeRange(this.keys), start_revision: String(this.next) },
       (events) => this.deliver(events), this.listener.onEnd);
     this.watch = watch;
     await watch.ready;
@@ -157,12 +157,12 @@ export class Feed {
       return;
     }
     const before = audited && audited.revision >= next - 1 ? audited : await this.countAt(next - 1);
-    const count = await countKeys(this.prefix, revision);
+    const count = await countRange(this.keys, revision);
     if (before && before.count !== count) {
       this.awaitedRevision = before.revision + 1;
     } else if (count > AUDIT_KEYS_MAX) {
       this.dropIfSilent(this.stallTimeoutMs * RENEW_FACTOR);
-    } else if ((await range({ ...prefixRange(this.prefix), keys_only: true, limit: '1', min_mod_revision: String(next) })).kvs) {
+    } else if ((await range({ ...encodeRange(this.keys), keys_only: true, limit: '1', min_mod_revision: String(next) })).kvs) {
       this.awaitedRevision = next;
     }
     this.audited = { revision, count, at: Date.now() };
@@ -171,7 +171,7 @@ export class Feed {
   /** @param {number} revision @returns {Promise<{revision: number, count: number} | null>} null if it has been compacted */
   async countAt(revision) {
     try {
-      return { revision, count: revision === 0 ? 0 : await countKeys(this.prefix, revision) };
+      return { revision, count: revision === 0 ? 0 : await countRange(this.keys, revision) };
     } catch (error) {
       if (isCompacted(error)) {
         return null;

@@ -1,6 +1,6 @@
 /** A folder: the number of its keys, who may use them, and the buttons that change them all. */
 import { accessPanel } from './access.js';
-import { PERMISSION_DENIED, ApiError } from './api.js';
+import { isDenied } from './api.js';
 import { confirmDeleteFolder } from './dialogs.js';
 import { button, errorBox, h, patch, replace } from './dom.js';
 import { Follower } from './follow.js';
@@ -20,7 +20,7 @@ export function showFolder(element, prefix, revision, { info, signal, onCreate, 
   const notice = h('div', { role: 'status' });
   const follower = new Follower({
     name: 'folder', element: sum, signal,
-    onError: (error) => replace(sum, error instanceof ApiError && error.code === PERMISSION_DENIED
+    onError: (error) => replace(sum, isDenied(error)
       ? 'The keys cannot be counted, because the user may not read the whole folder.' : errorBox(error)),
     read: whenChanged(prefix, async () => {
       const keys = await countKeys(prefix, revision);

@@ -23,6 +23,7 @@ import { clockTime } from './show.js';
  * @property {(error: unknown) => void} [onError] shows why the first read failed; the banner shows later failures
  * @property {() => boolean} [isPartial] whether the view displays something that its last read did not cover
  * @property {number} [intervalMs]
+ * @property {number} [graceMs] replaces GRACE_MS
  * @property {boolean} [runsHidden] whether it continues in a background tab
  */
 
@@ -101,7 +102,7 @@ export class Follower {
 
   /** @returns {'loading' | 'current' | 'stale'} */
   mark() {
-    const isOld = Math.abs(Date.now() - this.confirmedAt) > this.intervalMs + GRACE_MS;
+    const isOld = Math.abs(Date.now() - this.confirmedAt) > this.intervalMs + (this.options.graceMs ?? GRACE_MS);
     const state = this.confirmedAt === 0 ? 'loading' : isOld || this.error !== null ? 'stale'
       : this.options.isPartial?.() ? 'loading' : 'current';
     this.options.element.dataset.state = state;

@@ -1,8 +1,7 @@
 /** The Keys view: search, the revision slider, the tree, and the selected key or folder. */
 import { fromText, prefixEnd, rangeOfPrefix } from './bytes.js';
-import { PERMISSION_DENIED, ApiError } from './api.js';
-import { rangeNodes, readableRanges } from './access.js';
-import { button, errorBox, h, patch, replace } from './dom.js';
+import { chosenGrant, grantChooser } from './access.js';
+import { button, h, patch, replace } from './dom.js';
 import { mayDiscardDraft } from './draft.js';
 import { Editor } from './editor.js';
 import { showFolder } from './folder.js';
@@ -125,8 +124,7 @@ export class KeysView {
   describeListing() {
     const isEmpty = this.tree.rows.length === 0;
     if (this.granted) {
-      patch(this.message, h('p', { class: 'quiet' }, isEmpty ? 'No key is in the range ' : 'Showing ', rangeNodes(this.granted), '. ',
-        button('All readable ranges', () => this.openGrant({ start: '', end: prefixEnd('') }), 'plain')));
+      patch(this.message, chosenGrant(isEmpty ? 'No key is in the range ' : 'Showing ', this.granted, () => this.openGrant(rangeOfPrefix(''))));
     } else {
       patch(this.message, parseTyped(this.input.value) === null ? h('p', { class: 'notice' }, BAD_ESCAPE)
         : isEmpty && h('p', { class: 'quiet' }, this.prefix === '' ? 'The store has no keys.' : 'No key has this prefix.'));
@@ -231,14 +229,9 @@ export class KeysView {
   /** A user who may not read the listed keys is offered the readable ones. @param {unknown} error why nothing is listed */
   async showError(error) {
     const { listed } = this;
-    const isDenied = error instanceof ApiError && error.code === PERMISSION_DENIED && this.info.user !== '';
-    const ranges = isDenied ? await readableRanges(this.info.user).catch(() => []) : [];
+    const chooser = await grantChooser(error, (grant) => this.openGrant(grant));
     if (listed === this.listed) {
-      patch(this.message, ranges.length === 0 ? errorBox(error) : [
-        h('p', {}, `The user ${this.info.user} has no permission to read this range. Readable ranges:`),
-        h('ul', { class: 'plain-list' }, ranges.map((range) => h('li', {}, h('button', {
-          type: 'button', 'data-range': JSON.stringify([range.start, range.end]), click: () => this.openGrant(range),
-        }, rangeNodes(range)))))]);
+      patch(this.message, chooser);
     }
   }
 

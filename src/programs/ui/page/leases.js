@@ -3,24 +3,26 @@
  * and the oldest such key holds it. Service registries name their keys in the same way, and the store cannot
  * distinguish the two. So the view lists such keys by age, and does not call any of them a holder.
  */
-import { fromBase64, idToHex } from './bytes.js';
-import { call, withContext, write } from './api.js';
+import { readableParts } from './access.js';
+import { fromBase64, idToHex, rangeOfPrefix } from './bytes.js';
+import { call, isDenied, readEach, withContext, write } from './api.js';
 import { confirm } from './dialogs.js';
-import { errorBox, h, patch, replace, table } from './dom.js';
+import { errorBox, h, patch, replace, searchField, table } from './dom.js';
 import { Follower } from './follow.js';
+import { Pager } from './list.js';
 import { link } from './route.js';
-import { count, counted, keyNodes, previewNodes, ttlText } from './show.js';
-import { prefixRange, range, requireQuorum, toEntry } from './store.js';
+import { count, counted, keyNodes, keyText, previewNodes, ttlText } from './show.js';
+import { encodeRange, range, requireQuorum, takeCensus, toEntry } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
-/** @typedef {import('./store.js').Entry} Entry */
-/** @typedef {{id: string, ttl: number, granted: number, keys: Bytes[]}} Lease */
+/** @typedef {import('./dom.js').Child} Child */
+/** @typedef {{id: string, ttl: number, granted: number, keys: Bytes[], isHidden?: boolean}} Lease `isHidden`: the user may not read all its keys */
 
-const SHOWN_MAX = 500;
-const CONCURRENT_REQUESTS = 4;
 const KEYS_SHOWN = 5;
 const OLDEST_MAX = 100;
 const INTERVAL_MS = 2000;
+/** Each lease takes a request, so a read spends only this long on those that are not shown. The next read continues with the others. */
+const SCAN_MS = 400;
 
 /** @param {string} id @param {boolean} hasKeys @returns {Promise<Lease>} */
 async function readLease(id, hasKeys) {
@@ -39,32 +41,49 @@ function idInKey(id) {
   return BigInt(id).toString(16);
 }
 
-/** @param {Lease[]} leases @returns {Set<Bytes>} the prefixes of keys that end with their lease, each with its slash */
-function findNames(leases) {
-  const names = new Set();
-  for (const { id, keys } of leases) {
-    const end = `/${idInKey(id)}`;
-    for (const key of keys.filter((one) => one.endsWith(end))) {
-      names.add(key.slice(0, key.length - end.length + 1));
-    }
+/** @returns {Promise<{ids: string[], isOwn: boolean}>} a user who may not list all leases gets those of the keys that it may read */
+async function listLeases() {
+  try {
+    /** @type {{leases?: {ID: string}[]}} */
+    const { leases = [] } = await call('lease/leases', {});
+    return { ids: leases.map(({ ID }) => ID), isOwn: false };
+  } catch (error) {
+    const parts = await readEach(await readableParts(rangeOfPrefix(''), error), takeCensus);
+    return { ids: [...new Set(parts.flatMap(({ leases }) => [...leases]))], isOwn: true };
   }
-  return names;
 }
 
-/** @param {Bytes} name @returns {Promise<{entries: Entry[], isPartial: boolean}>} oldest first */
-async function namedAfterLease(name) {
-  const { kvs = [], more = false } = await range({ ...prefixRange(name), sort_target: 'CREATE', sort_order: 'ASCEND', limit: String(OLDEST_MAX) });
-  return { entries: kvs.map(toEntry).filter((entry) => entry.key === `${name}${idInKey(entry.lease)}`), isPartial: more };
+/** @param {Lease} lease @returns {Bytes[]} the prefixes of its keys that end with its ID, each with its slash */
+function namesOf({ id, keys }) {
+  const end = `/${idInKey(id)}`;
+  return keys.filter((key) => key.endsWith(end)).map((key) => key.slice(0, key.length - end.length + 1));
+}
+
+/** @param {Bytes} key @returns {HTMLElement} */
+const keyLink = (key) => h('a', { href: link('keys', key) }, h('code', {}, keyNodes(key)));
+
+/** @param {Bytes[]} keys @param {(key: Bytes) => Node} draw @returns {HTMLElement} the first ones */
+function keyList(keys, draw) {
+  return h('ul', { class: 'plain-list' }, keys.slice(0, KEYS_SHOWN).map((key) => h('li', {}, draw(key))),
+    keys.length > KEYS_SHOWN && h('li', { class: 'quiet' }, `and ${count(keys.length - KEYS_SHOWN)} more`));
 }
 
 export class LeasesView {
   /** @param {HTMLElement} element @param {import('./api.js').Info} info */
   constructor(element, info) {
     this.info = info;
+    /** @type {Map<string, Lease>} by ID; the one that was read longest ago is first */
+    this.known = new Map();
+    const refresh = () => this.follower.refresh();
+    this.filter = searchField('Filter by key or lease', { input: refresh });
+    this.lockPager = new Pager(refresh);
+    this.leasePager = new Pager(refresh);
+    this.notices = h('section', { role: 'status' });
     this.locks = h('div', {}, h('p', { class: 'quiet' }, 'Reading leases …'));
     this.leases = h('div', {});
     this.control = new AbortController();
-    const page = h('div', { class: 'page' }, h('h1', {}, 'Keys named after their lease'), this.locks, h('h1', {}, 'Leases'), this.leases);
+    const page = h('div', { class: 'page' }, h('search', { class: 'bar' }, this.filter), this.notices,
+      h('h1', {}, 'Keys named after their lease'), this.locks, h('h1', {}, 'Leases'), this.leases);
     replace(element, page);
     this.follower = new Follower({
       name: 'leases', element: page, signal: this.control.signal, intervalMs: INTERVAL_MS, read: () => this.read(),
@@ -72,62 +91,87 @@ export class LeasesView {
     });
   }
 
+  /** @param {string} id @returns {Promise<Lease>} */
+  async load(id) {
+    this.control.signal.throwIfAborted();
+    const lease = await readLease(id, true).catch(async (error) => isDenied(error) ? { ...await readLease(id, false), isHidden: true } : Promise.reject(error));
+    this.known.delete(id);
+    this.known.set(id, lease);
+    return lease;
+  }
+
   async read() {
     // Upstream etcd lists leases from the member's own state, even without quorum; this read needs a leader.
     await requireQuorum();
-    /** @type {{leases?: {ID: string}[]}} */
-    const response = await call('lease/leases', {});
+    const { ids, isOwn } = await listLeases();
+    const listed = new Set(ids);
+    const known = this.known = new Map([...this.known].filter(([id]) => listed.has(id)));
+    const deadline = Date.now() + SCAN_MS;
+    const scanned = new Set(await readEach([...ids.filter((id) => !known.has(id)), ...known.keys()], async (id) => Date.now() < deadline && this.load(id)));
+    const text = this.filter.value;
+    const isMatch = (/** @type {Bytes} */ key) => keyText(key).includes(text);
     // The order by ID keeps the rows in place while leases are renewed.
-    const ids = (response.leases ?? []).map(({ ID }) => ID).sort((a, b) => BigInt(a) < BigInt(b) ? -1 : 1);
-    /** @type {Lease[]} */
-    const leases = [];
-    for (let i = 0; i < Math.min(ids.length, SHOWN_MAX); i += CONCURRENT_REQUESTS) {
-      this.control.signal.throwIfAborted();
-      leases.push(...await Promise.all(ids.slice(i, i + CONCURRENT_REQUESTS).map((id) => readLease(id, true))));
+    const matching = Array.from(BigInt64Array.from(ids, BigInt).sort(), String).filter((id) => idToHex(id).includes(text) || known.get(id)?.keys.some(isMatch));
+    const [shown, leasePages] = this.leasePager.cut(matching, text);
+    const leases = await readEach(shown, async (id) => {
+      const lease = known.get(id);
+      return lease && scanned.has(lease) ? lease : this.load(id);
+    });
+    const [names, lockPages] = this.lockPager.cut([...new Set(matching.flatMap((id) => known.get(id) ?? []).flatMap(namesOf))].sort(), text);
+    const locks = (await readEach(names, (name) => this.readLock(name))).filter((row) => row !== null);
+    const unread = ids.length - known.size;
+    patch(this.notices, isOwn && h('p', { class: 'notice' }, 'Only the leases of keys that the user may read are shown.'),
+      unread > 0 && h('p', { class: 'notice' }, `Still reading the keys of ${counted(unread, 'lease')} …`));
+    patch(this.locks, lockPages, locks.length === 0 ? h('p', { class: 'quiet' }, 'None were found.')
+      : [h('p', { class: 'quiet' }, 'Locks, elections and service registries create such keys. In a lock or an election, the oldest key wins.'),
+        table(['Prefix', 'Keys', 'Leases and values, oldest first'], locks)]);
+    patch(this.leases, leasePages, leases.length === 0 ? h('p', { class: 'quiet' }, text === '' ? 'There are no leases.' : 'No lease matches.')
+      : table(['Lease', 'Time left', 'Of', 'Keys', ...this.info.write ? [''] : []], leases.filter(({ ttl }) => ttl >= 0).map(({ id, ttl, granted, keys, isHidden }) => [
+        h('code', {}, idToHex(id)), ttlText(ttl), ttlText(granted),
+        isHidden ? 'The user may not read all of them.' : keyList(keys.toSorted((a, b) => Number(isMatch(b)) - Number(isMatch(a))), keyLink),
+        ...this.info.write ? [this.revokeButton(id)] : []])));
+    if (unread > 0) {
+      this.follower.refresh();
     }
-    this.drawLeases(leases.filter(({ ttl }) => ttl >= 0), ids.length);
-    await this.drawLocks([...findNames(leases)].sort(), ids.length > SHOWN_MAX);
   }
 
-  /** @param {Bytes[]} names @param {boolean} isPartial whether some leases were not read */
-  async drawLocks(names, isPartial) {
-    const rows = [];
-    for (const name of names) {
-      const { entries, isPartial: hasMore } = await namedAfterLease(name);
-      if (entries.length > 0 || hasMore) {
-        rows.push([h('code', {}, keyNodes(name)), `${hasMore ? 'at least ' : ''}${counted(entries.length, 'leased key')}`,
-          h('ol', { class: 'plain-list' }, entries.map(({ key, lease, value }) =>
-            h('li', {}, h('a', { href: link('keys', key) }, h('code', {}, idToHex(lease))), value !== '' && [' ', previewNodes(value, 60)])),
-          hasMore && h('li', { class: 'quiet' }, `Only the oldest ${OLDEST_MAX} keys with this prefix were read.`))]);
-      }
+  /** A contender waits for every older key with the prefix, also for those of a lock with a longer name. @param {Bytes} name @returns {Promise<Child[] | null>} a row */
+  async readLock(name) {
+    const request = { ...encodeRange(rangeOfPrefix(name)), sort_target: 'CREATE', sort_order: 'ASCEND', limit: String(OLDEST_MAX) };
+    const response = await range(request).catch((error) => isDenied(error) ? null : Promise.reject(error));
+    if (!response) {
+      return [h('code', {}, keyNodes(name)), 'unknown', 'The user may not read the whole prefix.'];
     }
-    patch(this.locks, isPartial && h('p', { class: 'notice' }, `Only the first ${SHOWN_MAX} leases were searched for such keys.`),
-      rows.length > 0 ? [h('p', { class: 'quiet' }, 'Locks, elections and service registries create such keys. In a lock or an election, the oldest key wins.'),
-        table(['Prefix', 'Keys', 'Leases and values, oldest first'], rows)]
-        : !isPartial && h('p', { class: 'quiet' }, 'There are none, so no client holds a lock or leads an election.'));
+    const oldest = (response.kvs ?? []).map(toEntry);
+    const own = oldest.filter(({ key, lease }) => key === `${name}${idInKey(lease)}`);
+    const others = oldest.filter((entry) => !own.includes(entry));
+    /** @param {number} create the revision of a contender */
+    const waits = (create) => {
+      const older = others.filter((other) => other.create < create);
+      return older.length > 0 && h('div', { class: 'warn' }, 'As a lock, it waits for ', keyLink(older[0].key), older.length > 1 && ` and ${count(older.length - 1)} more`, '.');
+    };
+    return own.length === 0 && !response.more ? null : [h('code', {}, keyNodes(name)), `${response.more ? 'at least ' : ''}${counted(own.length, 'leased key')}`,
+      h('ol', { class: 'plain-list' }, own.map(({ key, lease, value, create }) => h('li', {},
+        h('a', { href: link('keys', key) }, h('code', {}, idToHex(lease))), value !== '' && [' ', previewNodes(value, 60)],
+        this.info.write && [' ', this.revokeButton(lease)], waits(create))),
+      response.more && h('li', { class: 'quiet' }, `Only the oldest ${OLDEST_MAX} keys with this prefix were read; the table of leases has the others.`,
+        own.length === 0 && waits(Infinity)))];
   }
 
-  /** @param {Lease[]} leases @param {number} all */
-  drawLeases(leases, all) {
-    patch(this.leases, all > SHOWN_MAX && h('p', { class: 'notice' }, `${SHOWN_MAX} of ${count(all)} leases are shown.`),
-      leases.length === 0 ? h('p', { class: 'quiet' }, 'There are no leases.')
-        : table(['Lease', 'Time left', 'Of', 'Keys'].concat(this.info.write ? [''] : []), leases.map((lease) => [
-          h('code', {}, idToHex(lease.id)), ttlText(lease.ttl), ttlText(lease.granted),
-          h('ul', { class: 'plain-list' }, lease.keys.slice(0, KEYS_SHOWN).map((key) => h('li', {}, h('a', { href: link('keys', key) }, h('code', {}, keyNodes(key))))),
-            lease.keys.length > KEYS_SHOWN && h('li', { class: 'quiet' }, `and ${count(lease.keys.length - KEYS_SHOWN)} more`)),
-        ].concat(this.info.write ? [h('button', {
-          type: 'button', class: 'plain', 'data-lease': `${lease.id} ${lease.keys.length}`, click: () => this.revoke(lease),
-        }, 'Revoke')] : []))));
+  /** @param {string} id @returns {HTMLElement} */
+  revokeButton(id) {
+    return h('button', { type: 'button', class: 'plain', 'data-lease': id, click: () => this.revoke(id) }, 'Revoke');
   }
 
-  /** A revocation cannot be conditional, so the keys are read again just before it. @param {Lease} lease */
-  revoke(lease) {
-    let confirmed = new Set(lease.keys);
-    const prompt = h('p', {});
-    const draw = () => replace(prompt, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${counted(confirmed.size, 'key')} immediately.`);
+  /** A revocation cannot be conditional, so the keys are read again just before it. @param {string} id */
+  revoke(id) {
+    let confirmed = new Set(this.known.get(id)?.keys);
+    const prompt = h('div', {});
+    const draw = () => replace(prompt, h('p', {}, 'Revoke the lease ', h('code', {}, idToHex(id)), `? That deletes its ${counted(confirmed.size, 'key')} immediately.`),
+      keyList([...confirmed], (key) => h('code', {}, keyNodes(key))));
     draw();
     confirm(prompt, 'Revoke', async () => {
-      const { keys } = await readLease(lease.id, true).catch((error) => {
+      const { keys } = await readLease(id, true).catch((error) => {
         throw withContext('The lease was not revoked.', error);
       });
       if (keys.some((key) => !confirmed.has(key))) {
@@ -136,7 +180,7 @@ export class LeasesView {
         this.follower.refresh();
         throw new Error('Keys were attached to this lease meanwhile. It was not revoked: check its keys.');
       }
-      await write('lease/revoke', { ID: lease.id });
+      await write('lease/revoke', { ID: id });
       this.follower.refresh();
     });
   }

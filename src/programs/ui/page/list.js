@@ -1,8 +1,38 @@
-/** A virtual list, which has DOM elements only for the visible rows. All rows have the same height. */
+/** Long lists: one that is shown page by page, and a virtual one. */
+import { h } from './dom.js';
+import { count } from './show.js';
 
 /** Rows drawn above and below the visible ones. */
 const MARGIN = 8;
+const PAGE_ROWS = 50;
 
+export class Pager {
+  /** @param {() => void} onTurn draws the list again */
+  constructor(onTurn) {
+    this.onTurn = onTurn;
+    this.page = 0;
+    this.filter = '';
+  }
+
+  /** Another filter begins at the first page. @template T @param {T[]} items @returns {[T[], HTMLElement | false]} one page, and the buttons for the others */
+  cut(items, filter = '') {
+    const last = Math.max(0, Math.ceil(items.length / PAGE_ROWS) - 1);
+    Object.assign(this, { filter, page: filter === this.filter ? Math.max(0, Math.min(this.page, last)) : 0 });
+    const first = this.page * PAGE_ROWS;
+    const shown = items.slice(first, first + PAGE_ROWS);
+    /** @param {string} label @param {number} step @param {boolean} disabled */
+    const turn = (label, step, disabled) => h('button', {
+      type: 'button', disabled, click: () => {
+        this.page += step;
+        this.onTurn();
+      },
+    }, label);
+    return [shown, last > 0 && h('p', { class: 'actions' }, turn('Previous', -1, this.page === 0), turn('Next', 1, this.page === last),
+      `${count(first + 1)} to ${count(first + shown.length)} of ${count(items.length)}`)];
+  }
+}
+
+/** A virtual list has DOM elements only for the visible rows. All rows have the same height. */
 export class VirtualList {
   /**
    * @param {HTMLElement} scroller the scroll container; its children are replaced

@@ -1,6 +1,7 @@
 /** The changes under a prefix as they happen, or from a past revision on, newest first. */
-import { fromText } from './bytes.js';
-import { errorBox, h, replace } from './dom.js';
+import { chosenGrant, grantChooser } from './access.js';
+import { fromText, prefixEnd, rangeOfPrefix, toKeyRange } from './bytes.js';
+import { afterClick, h, patch, replace, searchField } from './dom.js';
 import { Feed } from './feed.js';
 import { Follower } from './follow.js';
 import { VirtualList } from './list.js';
@@ -27,12 +28,19 @@ const KEPT_BYTES_MAX = 64 * 1024 * 1024;
 const GAPS_MAX = 4;
 const ROW_HEIGHT = 26;
 const DRAW_MS = 150;
+/** The rows stay in place for this long after the pointer has moved over them, so that a user can aim at one. */
+const AIM_MS = 1000;
 
 /** The view keeps its state after close(), so that a user who opens a change and returns finds the same list. */
 export class LiveView {
   constructor() {
     /** @type {Feed | null} */
     this.feed = null;
+    /** The prefix in the route. */
+    this.followed = '';
+    /** @type {{start: Bytes, end: Bytes} | null} a granted range that is followed instead of the prefix */
+    this.granted = null;
+    this.pointedAt = 0;
     this.isOpen = false;
     this.isReturning = false;
     this.scrollTop = 0;
@@ -55,20 +63,20 @@ export class LiveView {
     this.timer = undefined;
 
     // A field that is removed with the view may still report a change.
-    const restart = () => this.isOpen && this.start();
-    this.prefix = h('input', { type: 'text', id: 'search', spellcheck: 'false', autocomplete: 'off', placeholder: 'All keys, or a prefix', 'aria-label': 'Below the prefix', change: restart });
-    this.from = h('input', { type: 'text', inputmode: 'numeric', size: 9, placeholder: 'now', 'aria-label': 'From revision', change: restart });
+    this.prefix = searchField('All keys, or a prefix', { change: () => this.isOpen && this.start(null) });
+    this.from = h('input', { type: 'text', inputmode: 'numeric', size: 9, placeholder: 'now', 'aria-label': 'From revision', change: () => this.isOpen && this.start(this.granted) });
     this.filter = h('input', { type: 'text', spellcheck: 'false', autocomplete: 'off', placeholder: 'Filter by text …', 'aria-label': 'Only keys and values with this text', input: () => this.refilter() });
     this.kind = h('select', { 'aria-label': 'Kind of change', change: () => this.draw() },
       ['all changes', 'created', 'changed', 'deleted'].map((kind) => h('option', {}, kind)));
     this.pause = h('button', { type: 'button', 'aria-pressed': 'false', click: () => this.togglePause() }, 'Pause');
     this.state = h('p', { class: 'quiet state', role: 'status' });
     this.notices = h('div', { class: 'notices', role: 'status' });
-    this.listElement = h('div', { class: 'live', tabindex: 0, role: 'region', 'aria-label': 'Changes' });
+    this.message = h('div', { class: 'notices' });
+    this.listElement = h('div', { class: 'live', tabindex: 0, role: 'region', 'aria-label': 'Changes', pointermove: () => { this.pointedAt = Date.now(); } });
     this.element = h('div', { class: 'live-page' },
       h('div', { class: 'bar' }, this.prefix, h('label', { class: 'inline' }, 'from revision ', this.from), this.filter, this.kind, this.pause,
         h('button', { type: 'button', click: () => this.clear() }, 'Clear')),
-      this.notices, this.state, this.listElement);
+      this.message, this.notices, this.state, this.listElement);
     this.list = new VirtualList(this.listElement, ROW_HEIGHT, (index) => this.drawRow(index));
   }
 
@@ -84,10 +92,10 @@ export class LiveView {
     const { feed, isReturning } = this;
     this.isReturning = false;
     // The tab in the header has no prefix, and also leads back to the list.
-    if (isReturning && feed && (route.key === feed.prefix || route.key === '')) {
+    if (isReturning && feed && (route.key === this.followed || route.key === '')) {
       this.listElement.scrollTop = this.scrollTop;
       this.list.update();
-      this.follow(feed.prefix, feed.next, feed);
+      this.follow(this.followed, feed.next, feed);
       this.drawSoon();
       return;
     }
@@ -96,13 +104,23 @@ export class LiveView {
       this.from.value = this.filter.value = '';
     }
     this.prefix.value = keyText(route.key);
-    this.start();
+    this.start(null);
   }
 
-  start() {
+  /** @param {{start: Bytes, end: Bytes}} grant on one key, a prefix or any other range */
+  openGrant(grant) {
+    const isPrefix = grant.end === prefixEnd(grant.start);
+    this.prefix.value = isPrefix ? keyText(grant.start) : '';
+    this.start(isPrefix ? null : grant);
+  }
+
+  /** @param {LiveView['granted']} granted */
+  start(granted) {
+    this.granted = granted;
     this.control.abort();
     this.feed = null;
     this.isWatching = false;
+    replace(this.message);
     this.clear();
     const prefix = parseTyped(this.prefix.value);
     const revision = Number(this.from.value.trim() || 0);
@@ -118,7 +136,8 @@ export class LiveView {
     this.control = new AbortController();
     const { signal } = this.control;
     history.replaceState(null, '', link('live', prefix));
-    const feed = new Feed(prefix, revision, {
+    this.followed = prefix;
+    const feed = new Feed(this.granted ? toKeyRange(this.granted) : rangeOfPrefix(prefix), revision, {
       // The arrival time is the time of a change only while the connection is known to work.
       onChange: (entry, isDeleted, isReplayed) => this.add(entry, isDeleted, isReplayed || follower.mark() === 'stale' ? undefined : new Date()),
       onGap: (from, to) => this.addGap(from, to),
@@ -136,11 +155,19 @@ export class LiveView {
     }
     this.feed = feed;
     const follower = new Follower({
-      name: 'live changes', element: this.listElement, signal, runsHidden: true, onError: (error) => replace(this.state, errorBox(error)),
+      name: 'live changes', element: this.listElement, signal, runsHidden: true,
+      onError: async (error) => {
+        const chooser = await grantChooser(error, (grant) => this.openGrant(grant));
+        if (!signal.aborted && follower.error !== null) {
+          patch(this.message, chooser);
+          replace(this.state);
+        }
+      },
       read: async () => {
         await feed.check();
         signal.throwIfAborted();
         this.isWatching = true;
+        patch(this.message, this.granted && chosenGrant('Following ', this.granted, () => this.start(null)));
         this.drawState();
       },
     });
@@ -177,12 +204,16 @@ export class LiveView {
   }
 
   drawSoon() {
-    this.timer ??= setTimeout(() => {
+    this.timer ??= setTimeout(async () => {
+      await afterClick();
       this.timer = undefined;
-      if (!this.isPaused) {
-        this.draw();
-      } else {
+      if (this.isPaused) {
         this.drawState();
+      } else if (Math.abs(Date.now() - this.pointedAt) < AIM_MS) {
+        this.drawState();
+        this.drawSoon();
+      } else if (this.isOpen) {
+        this.draw();
       }
     }, DRAW_MS);
   }

@@ -1,5 +1,5 @@
 /** The entry point of the web UI: routing between views, the cluster's status light, and global keyboard shortcuts. */
-import { getInfo } from './api.js';
+import { getInfo, ApiError, UNAVAILABLE } from './api.js';
 import { AccessView } from './access.js';
 import { ClientsView } from './clients.js';
 import { ClusterPoll, ClusterView } from './cluster.js';
@@ -93,7 +93,8 @@ function onCluster(cluster, error) {
   const problems = cluster?.diagnosis.findings.filter(({ severity }) => severity !== 'info') ?? [];
   const light = byId('light');
   light.className = `light ${cluster ? LEVELS[cluster.diagnosis.status] : 'bad'}`;
-  replace(light, !cluster ? 'no response' : problems.length === 0 ? 'healthy' : titleOf(problems[0]), problems.length > 1 && ` (+${problems.length - 1})`);
+  const failure = error instanceof ApiError && error.code !== UNAVAILABLE ? error.message : 'no response';
+  replace(light, !cluster ? failure : problems.length === 0 ? 'healthy' : titleOf(problems[0]), problems.length > 1 && ` (+${problems.length - 1})`);
   light.title = light.textContent ?? '';
   view?.onCluster?.(cluster, error);
 }

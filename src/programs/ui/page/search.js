@@ -1,16 +1,21 @@
 /** The search in key names and values. It repeats bounded steps at one revision (src/programs/ui/search.h). */
-import { fromBase64, fromText, toBase64, toHex } from './bytes.js';
+import { readableParts } from './access.js';
+import { fromBase64, fromText, rangeOfPrefix, toBase64, toHex } from './bytes.js';
 import { post } from './api.js';
 import { button, errorBox, h, patch, replace } from './dom.js';
 import { Follower } from './follow.js';
 import { link } from './route.js';
 import { BAD_ESCAPE, count, counted, keyNodes, keyText, parseTyped, textNodes } from './show.js';
-import { readPosition } from './store.js';
+import { encodeRange, readPosition } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{key: string, line_number: number, before: string, match: string, after: string, binary: boolean}} Match */
 /** @typedef {{matches: Match[], skipped?: string[], masked: number, encrypted: number, scanned: number, total: number, revision: string, cursor?: string}} Step */
-/** @typedef {{cursor?: string, found: number, scanned: number, total: number, revision: number, skipped: number, masked: number, encrypted: number}} Progress */
+/**
+ * `parts` are the ranges to search: the prefix, or with `isNarrowed` its readable parts. `part` is the current one, and `before` the keys in the earlier ones.
+ * @typedef {{parts: import('./bytes.js').KeyRange[], isNarrowed: boolean, part: number, before: number, cursor?: string,
+ *   found: number, scanned: number, total: number, revision: number, skipped: number, masked: number, encrypted: number}} Progress
+ */
 
 /** The search pauses after this many matches, and the next batch replaces them, so that memory is bounded. */
 const BATCH_MATCHES = 1000;
@@ -65,8 +70,8 @@ export class Search {
     }
     void this.run({
       ...patternOf(pattern, this.regex.checked), prefix: toBase64(prefix), ignore_case: this.ignoreCase.checked, show_secrets: this.secrets.checked,
-      keys: this.where.value !== 'Values', values: this.where.value !== 'Names', revision: String(revision),
-    }, prefix, { found: 0, scanned: 0, total: 0, revision: 0, skipped: 0, masked: 0, encrypted: 0 });
+      keys: this.where.value !== 'Values', values: this.where.value !== 'Names',
+    }, { parts: [rangeOfPrefix(prefix)], isNarrowed: false, part: 0, before: 0, found: 0, scanned: 0, total: 0, revision: 0, skipped: 0, masked: 0, encrypted: 0 });
   }
 
   reset() {
@@ -74,8 +79,8 @@ export class Search {
     [this.status, this.hidden, this.notes, this.results].forEach((part) => replace(part));
   }
 
-  /** Reads steps until the end, a full batch, an error or Cancel. @param {object} request @param {Bytes} prefix @param {Progress} progress */
-  async run(request, prefix, progress) {
+  /** Reads steps until the end, a full batch, an error or Cancel. @param {object} request @param {Progress} progress */
+  async run(request, progress) {
     this.control.abort();
     this.control = new AbortController();
     this.notes.querySelector('.error')?.remove();
@@ -85,26 +90,16 @@ export class Search {
     const { signal } = this.control;
     const steps = new AbortController();
     signal.addEventListener('abort', () => steps.abort(), { once: true });
-    let { cursor, found, scanned, total, revision, skipped, masked, encrypted } = progress;
-    const summary = () => `${counted(found, 'matching key')} in ${count(scanned)} of ${counted(total, 'key')}`;
+    const hasMore = () => progress.part < progress.parts.length;
+    const summary = () => `${counted(progress.found, 'matching key')} in ${count(progress.scanned)} of ${counted(progress.total, 'key')}`;
     let outcome;
     try {
       do {
-        patch(this.status, h('progress', { max: total || 1, value: scanned, 'aria-label': 'Keys searched' }),
-          h('span', {}, total > 0 ? summary() : 'Searching …'), button('Cancel', () => steps.abort()));
-        /** @type {Step} */
-        const step = await post('/ui/search', { ...request, cursor }, steps.signal);
-        signal.throwIfAborted();
-        ({ cursor, scanned, total } = step);
-        revision = Number(step.revision);
-        found += step.matches.length;
-        this.results.append(...step.matches.map((match) => this.drawMatch(match)));
-        skipped = this.reportSkipped(step.skipped ?? [], skipped);
-        masked += step.masked;
-        encrypted += step.encrypted;
-        this.reportHidden(masked, encrypted);
-      } while (cursor && this.results.childElementCount < BATCH_MATCHES);
-      outcome = cursor ? 'Paused: ' : skipped + masked + encrypted > 0 ? 'Incomplete: ' : '';
+        patch(this.status, h('progress', { max: progress.total || 1, value: progress.scanned, 'aria-label': 'Keys searched' }),
+          h('span', {}, progress.total > 0 ? summary() : 'Searching …'), button('Cancel', () => steps.abort()));
+        await this.step(request, progress, steps.signal);
+      } while (hasMore() && this.results.childElementCount < BATCH_MATCHES);
+      outcome = hasMore() ? 'Paused: ' : progress.skipped + progress.masked + progress.encrypted > 0 ? 'Incomplete: ' : '';
     } catch (error) {
       if (signal.aborted) {
         return;
@@ -112,16 +107,43 @@ export class Search {
       outcome = steps.signal.aborted ? 'Canceled: ' : 'Incomplete: ';
       this.notes.append(steps.signal.aborted ? '' : errorBox(error));
     }
+    const { revision } = progress;
     replace(this.status, h('span', {}, revision > 0 ? `${outcome}${summary()}, as of revision ${revision}.` : steps.signal.aborted && 'Canceled.'),
-      cursor && button(outcome === 'Paused: ' ? 'Next matches' : 'Continue', () => this.run(request, prefix, { cursor, found, scanned, total, revision, skipped, masked, encrypted })));
+      revision > 0 && hasMore() && button(outcome === 'Paused: ' ? 'Next matches' : 'Continue', () => this.run(request, progress)));
     if (revision > 0 && this.revision === 0) {
-      this.followStore(prefix, revision, signal);
+      this.followStore(progress.parts[0].start, revision, signal);
     }
   }
 
-  /** @param {number} masked @param {number} encrypted */
-  reportHidden(masked, encrypted) {
-    patch(this.hidden, masked > 0 && h('p', { class: 'notice' }, `The masked data of ${counted(masked, 'Secret')} was not searched. Select "In Secrets" to search it.`),
+  /** Reads and shows one step. If the prefix is denied, narrows the search instead. @param {object} request @param {Progress} progress @param {AbortSignal} signal */
+  async step(request, progress, signal) {
+    const { parts, part, before, cursor, revision } = progress;
+    /** @type {Step} */
+    let step;
+    try {
+      step = await post('/ui/search', { ...request, ...encodeRange(parts[part]), revision: String(revision || this.revision), cursor }, signal);
+    } catch (error) {
+      if (progress.isNarrowed || revision > 0) {
+        throw error;
+      }
+      Object.assign(progress, { parts: await readableParts(parts[0], error), isNarrowed: true });
+      signal.throwIfAborted();
+      return;
+    }
+    signal.throwIfAborted();
+    Object.assign(progress, {
+      cursor: step.cursor, revision: Number(step.revision), scanned: before + step.scanned, total: before + step.total,
+      found: progress.found + step.matches.length, skipped: this.reportSkipped(step.skipped ?? [], progress.skipped),
+      masked: progress.masked + step.masked, encrypted: progress.encrypted + step.encrypted,
+    }, !step.cursor && { part: part + 1, before: before + step.total });
+    this.results.append(...step.matches.map((match) => this.drawMatch(match)));
+    this.reportHidden(progress);
+  }
+
+  /** @param {Progress} progress */
+  reportHidden({ isNarrowed, masked, encrypted }) {
+    patch(this.hidden, isNarrowed && h('p', { class: 'notice' }, 'Only the keys that the user may read are searched.'),
+      masked > 0 && h('p', { class: 'notice' }, `The masked data of ${counted(masked, 'Secret')} was not searched. Select "In Secrets" to search it.`),
       encrypted > 0 && h('p', { class: 'notice' }, `${counted(encrypted, 'value')} could not be searched because of encryption at rest.`));
   }
 
@@ -133,14 +155,14 @@ export class Search {
     return before + keys.length;
   }
 
-  /** Reports when the results no longer describe the present. @param {Bytes} prefix @param {number} revision @param {AbortSignal} signal */
-  followStore(prefix, revision, signal) {
+  /** Reports when the results no longer describe the present. @param {Bytes} key a readable one @param {number} revision @param {AbortSignal} signal */
+  followStore(key, revision, signal) {
     const note = h('div', {});
     this.notes.append(note);
     signal.addEventListener('abort', () => note.remove(), { once: true });
     new Follower({
       name: 'search results', element: this.results, signal, onError: (error) => patch(note, errorBox(error)),
-      read: async () => patch(note, (await readPosition(prefix)).revision !== revision &&
+      read: async () => patch(note, (await readPosition(key)).revision !== revision &&
         h('p', { class: 'quiet' }, 'The store has changed since. ', button('Search again', () => this.start(this.pattern, 0), 'plain'))),
     });
   }

@@ -1,5 +1,5 @@
 /** The slider over the store's revisions, from the last compaction to the present, and a field for an exact one. */
-import { PERMISSION_DENIED, ApiError } from './api.js';
+import { isDenied } from './api.js';
 import { h } from './dom.js';
 import { Follower } from './follow.js';
 import { link } from './route.js';
@@ -31,7 +31,7 @@ export class Slider {
       name: 'revision range', element: this.input, signal: this.control.signal, intervalMs: INTERVAL_MS, read: (isFull) => this.read(isFull),
       onError: (error) => {
         // A user who may not read all keys has no slider; the field and the history of each key remain.
-        if (error instanceof ApiError && error.code === PERMISSION_DENIED) {
+        if (isDenied(error)) {
           this.input.classList.add('absent');
           this.control.abort();
         }

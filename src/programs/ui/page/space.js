@@ -1,9 +1,12 @@
 /** The bytes that the database holds per prefix, with old revisions and deleted keys, as `etcdctl du --history` counts them. */
-import { call, ApiError, UNIMPLEMENTED } from './api.js';
-import { END, fromBase64, fromText, prefixEnd, toBase64 } from './bytes.js';
-import { button, errorBox, h, replace, table } from './dom.js';
+import { readableParts } from './access.js';
+import { call, withContext, ApiError, UNIMPLEMENTED } from './api.js';
+import { END, fromBase64, fromText, rangeOfPrefix, toBase64 } from './bytes.js';
+import { button, errorBox, h, patch, replace, searchField, table } from './dom.js';
+import { Pager } from './list.js';
+import { quotaTable, readQuotas } from './quotas.js';
 import { link } from './route.js';
-import { count, keyNodes, size } from './show.js';
+import { BAD_ESCAPE, count, keyNodes, keyText, parseTyped, size } from './show.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{prefix: Bytes, bytes: number, current: number, keys: number, revisions: number}} Row */
@@ -35,17 +38,20 @@ function nextLevel(key, from, separator) {
   return cut < 0 ? key : key.slice(0, cut + separator.length);
 }
 
-/** @param {Bytes} prefix @param {Bytes} separator @param {AbortSignal} signal @returns {Promise<{rows: Row[], total: Row, revision: string}>} */
-async function measure(prefix, separator, signal) {
+/**
+ * @param {Bytes} prefix @param {import('./bytes.js').KeyRange[]} parts of the prefix, in key order @param {Bytes} separator @param {AbortSignal} signal
+ * @returns {Promise<{rows: Row[], total: Row, revision: string}>}
+ */
+async function measure(prefix, parts, separator, signal) {
   const total = emptyRow(prefix);
   /** The last one may continue in the next response. @type {Row[]} */
   let rows = [];
   /** @type {PrefixesResponse} */
-  let response = { next_key: toBase64(prefix || END), revision: '0' };
-  while (response.next_key) {
+  let response = { revision: '0' };
+  for (let part = 0; part < parts.length; part += response.next_key ? 0 : 1) {
     response = await call('space/prefixes', {
-      key: response.next_key, range_end: toBase64(prefixEnd(prefix)), base_length: prefix.length, depth: separator === '/' ? 1 : EVERY_KEY,
-      from_revision: response.next_revision,
+      key: response.next_key ?? toBase64(parts[part].start || END), range_end: toBase64(parts[part].end), base_length: prefix.length,
+      depth: separator === '/' ? 1 : EVERY_KEY, from_revision: response.next_revision,
     }, signal);
     for (const message of response.prefixes ?? []) {
       const reported = fromBase64(message.prefix ?? '');
@@ -79,13 +85,43 @@ export class SpaceView {
     this.control = new AbortController();
     this.trail = h('p', {});
     this.result = h('div', {});
-    replace(element, h('div', { class: 'page space' }, h('h1', {}, 'Space'), this.trail, this.result));
+    this.quotas = h('div', {});
+    // A field that is removed with the view may still report a change.
+    this.prefix = searchField('All keys, or a prefix', { change: () => this.control.signal.aborted || this.onPrefix() });
+    replace(element, h('div', { class: 'page space' }, h('h1', {}, 'Space'), h('search', { class: 'bar' }, this.prefix), this.trail, this.quotas, this.result));
+  }
+
+  onPrefix() {
+    const prefix = parseTyped(this.prefix.value);
+    if (prefix === null) {
+      replace(this.result, errorBox(BAD_ESCAPE));
+    } else {
+      location.hash = link('space', prefix);
+    }
   }
 
   /** @param {import('./route.js').Route} route its key is the prefix */
   update(route) {
     replace(this.trail, trail(route.key, this.separator));
+    this.prefix.value = keyText(route.key);
     void this.read(route.key);
+  }
+
+  /** Shows the quotas that contain the prefix or lie in it. @param {Bytes} prefix @param {AbortSignal} signal */
+  async showQuotas(prefix, signal) {
+    try {
+      const quotas = (await readQuotas(signal)).filter((quota) => quota.prefix.startsWith(prefix) || prefix.startsWith(quota.prefix));
+      signal.throwIfAborted();
+      const draw = () => {
+        const [shown, pages] = pager.cut(quotas);
+        patch(this.quotas, pages, shown.length > 0 && quotaTable(shown));
+      };
+      const pager = new Pager(draw);
+      draw();
+    } catch (error) {
+      signal.throwIfAborted();
+      replace(this.quotas, errorBox(withContext('The quotas cannot be read.', error)));
+    }
   }
 
   /** A measurement visits every key of the prefix, so it is repeated only on request. @param {Bytes} prefix */
@@ -94,16 +130,24 @@ export class SpaceView {
     this.control = new AbortController();
     const { signal } = this.control;
     replace(this.result, h('p', { class: 'quiet' }, 'Measuring …'));
+    replace(this.quotas);
+    const whole = rangeOfPrefix(prefix);
+    let parts = [whole];
     try {
-      const { rows, total, revision } = await measure(prefix, this.separator, signal);
+      const { rows, total, revision } = await measure(prefix, parts, this.separator, signal).catch(async (error) => {
+        parts = await readableParts(whole, error);
+        return measure(prefix, parts, this.separator, signal);
+      });
+      await this.showQuotas(prefix, signal);
+      signal.throwIfAborted();
       /** @param {import('./dom.js').Child} name @param {Row} row */
       const cells = (name, row) => [name, [h('meter', { value: row.bytes / (total.bytes || 1), 'aria-label': 'Share of the total' }), ` ${size(row.bytes)}`],
         size(row.current), size(row.bytes - row.current), count(row.keys), count(row.revisions)];
       const target = (/** @type {Bytes} */ name) => link(name.endsWith(this.separator) && name !== prefix ? 'space' : 'keys', name);
-      replace(this.result,
+      replace(this.result, parts[0] !== whole && h('p', { class: 'notice' }, 'Only the keys that the user may read are counted.'),
         table(['Prefix', 'Size', 'Current', 'History', 'Keys', 'Revisions'],
           [...rows.map((row) => cells(h('a', { href: target(row.prefix) }, h('code', {}, keyNodes(row.prefix))), row)), cells(h('b', {}, 'Total'), total)]),
-        h('p', { class: 'quiet' }, rows.length === ROWS_MAX && `The ${ROWS_MAX} largest are listed. `,
+        h('p', { class: 'quiet' }, rows.length === ROWS_MAX && `The ${ROWS_MAX} largest are listed; type a longer prefix to see others. `,
           `Measured at revision ${revision}. History is old revisions and deleted keys; compaction removes it. `,
           button('Measure again', () => this.read(prefix), 'plain')));
     } catch (error) {

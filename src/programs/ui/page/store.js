@@ -1,6 +1,6 @@
 /** Key-value operations: reads, compare-and-swap writes, and listings that skip the contents of subfolders. */
 import { END, fromBase64, prefixEnd, rangeOfPrefix, successor, toBase64 } from './bytes.js';
-import { call, PERMISSION_DENIED, ApiError, RESOURCE_EXHAUSTED, UNAVAILABLE, withContext, write } from './api.js';
+import { call, isDenied, ApiError, RESOURCE_EXHAUSTED, UNAVAILABLE, withContext, write } from './api.js';
 import { counted } from './show.js';
 import { Watch } from './watch.js';
 
@@ -42,13 +42,8 @@ export function range(request, signal) {
 }
 
 /** @param {KeyRange} keys @returns {{key: string, range_end: string}} */
-function encodeRange({ start, end }) {
+export function encodeRange({ start, end }) {
   return { key: toBase64(start || '\0'), range_end: toBase64(end) };
-}
-
-/** @param {Bytes} prefix @returns {{key: string, range_end: string}} */
-export function prefixRange(prefix) {
-  return encodeRange(rangeOfPrefix(prefix));
 }
 
 /** @param {unknown} error @returns {boolean} */
@@ -86,7 +81,7 @@ export async function requireQuorum() {
   try {
     await readPosition('');
   } catch (error) {
-    if (!(error instanceof ApiError && error.code === PERMISSION_DENIED)) {
+    if (!isDenied(error)) {
       throw error;
     }
   }
@@ -186,6 +181,7 @@ export async function rename(entry, target) {
  * @property {number} revision
  * @property {number} total keys, including the leased ones
  * @property {number} leased
+ * @property {Set<string>} leases of those keys
  * @property {KeyRange[]} unleased ranges that contain all keys without a lease, and no others
  */
 
@@ -198,10 +194,11 @@ function hasNoLease(keys) {
   return { ...encodeRange(keys), target: 'LEASE', result: 'EQUAL', lease: '0' };
 }
 
-/** @param {KeyRange} folder @param {number} revision @param {boolean} keysOnly @returns {Promise<Pick<Census, 'leased' | 'unleased'>>} */
+/** @param {KeyRange} folder @param {number} revision @param {boolean} keysOnly @returns {Promise<Pick<Census, 'leased' | 'leases' | 'unleased'>>} */
 async function findLeased(folder, revision, keysOnly) {
   /** @type {KeyRange[]} */
   const unleased = [];
+  const leases = new Set();
   let leased = 0;
   let isInRun = false;
   for (let start = folder.start, limit = PAGE_KEYS, hasMore = true; hasMore;) {
@@ -219,6 +216,7 @@ async function findLeased(folder, revision, keysOnly) {
       start = successor(key);
       if (lease !== '0') {
         leased++;
+        leases.add(lease);
       } else if (isInRun) {
         unleased[unleased.length - 1].end = start;
       } else {
@@ -228,19 +226,23 @@ async function findLeased(folder, revision, keysOnly) {
     }
     hasMore = page.more === true;
   }
-  return { leased, unleased };
+  return { leased, leases, unleased };
 }
 
 /** @param {Bytes} prefix @returns {Promise<Census>} */
-export async function countFolder(prefix) {
-  const folder = rangeOfPrefix(prefix);
+export function countFolder(prefix) {
+  return takeCensus(rangeOfPrefix(prefix));
+}
+
+/** @param {KeyRange} folder @returns {Promise<Census>} */
+export async function takeCensus(folder) {
   const count = [{ request_range: { ...encodeRange(folder), count_only: true } }];
   /** @type {TxnResponse} */
   const response = await call('kv/txn', { compare: [hasNoLease(folder)], success: count, failure: count });
   const revision = Number(response.header.revision);
   const total = Number(response.responses?.[0]?.response_range?.count ?? 0);
   if (response.succeeded) {
-    return { folder, revision, total, leased: 0, unleased: [folder] };
+    return { folder, revision, total, leased: 0, leases: new Set(), unleased: [folder] };
   }
   // Some key has a lease. A server that reads keys_only from its index omits the leases, and then has to send values.
   const found = await findLeased(folder, revision, true);
