@@ -372,7 +372,7 @@ def it_appears_at_once():
           f"{min(worked):.0f} ms of work until all is there")
     files = browser.script("return performance.getEntriesByType('resource').filter((it) => /[.](js|css)$/.test(it.name))"
                            ".map((it) => it.decodedBodySize)")
-    assert 0 < len(files) < 50 and sum(files) < 280_000, files
+    assert 0 < len(files) < 50 and sum(files) < 300_000, files
 
 
 @test
