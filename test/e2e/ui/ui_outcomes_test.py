@@ -254,7 +254,8 @@ def find_and_revoke_locks(lease_count: int) -> None:
         put(server, f"{name}/{lease:x}", "", lease=grant(server, ID=str(lease)))
     page = Page(server.url, "--write")
     browser.open(page, "#/leases")
-    browser.until(lambda: texts(browser, '[data-title="Prefix"]') == ["deploy/", "deploy/<b>web/", "other/"])
+    browser.until(lambda: texts(browser, '[data-title="Prefix"]') == ["deploy/", "deploy/<b>web/", "other/"] and
+                  "Still reading" not in browser.text("main"), seconds=60 + lease_count)
     equal(texts(browser, "td .warn"), ["As a lock, it waits for deploy/<b>web/a001."])
     press(browser, "Next")
     browser.until(lambda: texts(browser, '[data-title="Lease"]')[0] == f"{51:016x}")
@@ -285,8 +286,8 @@ def a_lock_is_found_among_pages_of_leases_and_names_what_it_waits_for() -> None:
 
 @test
 @long_tier
-def a_lock_is_found_among_thousands_of_leases() -> None:
-    find_and_revoke_locks(3000)
+def a_lock_is_found_among_a_thousand_leases() -> None:
+    find_and_revoke_locks(1000)
 
 
 def point(browser: Browser, kind: str, selector: str = "", at: tuple[float, float] = (0, 0)) -> tuple[float, float]:

@@ -11,7 +11,7 @@ import { errorBox, h, patch, replace, searchField, table } from './dom.js';
 import { Follower } from './follow.js';
 import { Pager } from './list.js';
 import { link } from './route.js';
-import { count, counted, keyNodes, keyText, previewNodes, ttlText } from './show.js';
+import { count, counted, keyNodes, keyText, parseTyped, previewNodes, ttlText } from './show.js';
 import { encodeRange, range, requireQuorum, takeCensus, toEntry } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
@@ -20,9 +20,14 @@ import { encodeRange, range, requireQuorum, takeCensus, toEntry } from './store.
 
 const KEYS_SHOWN = 5;
 const OLDEST_MAX = 100;
+const TYPED_KEYS_MAX = 20;
 const INTERVAL_MS = 2000;
 /** Each lease takes a request, so a read spends only this long on those that are not shown. The next read continues with the others. */
-const SCAN_MS = 400;
+const RESCAN_MS = 400;
+const FIRST_SCAN_MS = 2000;
+
+/** @param {unknown} error */
+const nullIfDenied = (error) => isDenied(error) ? null : Promise.reject(error);
 
 /** @param {string} id @param {boolean} hasKeys @returns {Promise<Lease>} */
 async function readLease(id, hasKeys) {
@@ -51,6 +56,12 @@ async function listLeases() {
     const parts = await readEach(await readableParts(rangeOfPrefix(''), error), takeCensus);
     return { ids: [...new Set(parts.flatMap(({ leases }) => [...leases]))], isOwn: true };
   }
+}
+
+/** @param {Bytes | null} prefix @returns {Promise<string[]>} the leases of its first keys, which saves waiting for all leases to be read */
+async function leasesBelow(prefix) {
+  const response = prefix && await range({ ...encodeRange(rangeOfPrefix(prefix)), keys_only: true, limit: String(TYPED_KEYS_MAX) }).catch(nullIfDenied);
+  return response ? [...new Set(response.kvs?.flatMap(({ lease }) => lease ?? []))] : [];
 }
 
 /** @param {Lease} lease @returns {Bytes[]} the prefixes of its keys that end with its ID, each with its slash */
@@ -94,7 +105,7 @@ export class LeasesView {
   /** @param {string} id @returns {Promise<Lease>} */
   async load(id) {
     this.control.signal.throwIfAborted();
-    const lease = await readLease(id, true).catch(async (error) => isDenied(error) ? { ...await readLease(id, false), isHidden: true } : Promise.reject(error));
+    const lease = await readLease(id, true).catch(nullIfDenied) ?? { ...await readLease(id, false), isHidden: true };
     this.known.delete(id);
     this.known.set(id, lease);
     return lease;
@@ -106,12 +117,16 @@ export class LeasesView {
     const { ids, isOwn } = await listLeases();
     const listed = new Set(ids);
     const known = this.known = new Map([...this.known].filter(([id]) => listed.has(id)));
-    const deadline = Date.now() + SCAN_MS;
-    const scanned = new Set(await readEach([...ids.filter((id) => !known.has(id)), ...known.keys()], async (id) => Date.now() < deadline && this.load(id)));
     const text = this.filter.value;
+    const sorted = Array.from(BigInt64Array.from(ids, BigInt).sort(), String);
+    const typed = await readEach((await leasesBelow(parseTyped(text))).filter((id) => listed.has(id)), (id) => this.load(id));
+    const deadline = Date.now() + (known.size < ids.length ? FIRST_SCAN_MS : RESCAN_MS);
+    // A member assigns ascending IDs, and a new lease is the most likely to be looked for.
+    const due = [...sorted.filter((id) => !known.has(id)).reverse(), ...known.keys()];
+    const scanned = new Set([...typed, ...await readEach(due, async (id) => Date.now() < deadline && this.load(id))]);
     const isMatch = (/** @type {Bytes} */ key) => keyText(key).includes(text);
     // The order by ID keeps the rows in place while leases are renewed.
-    const matching = Array.from(BigInt64Array.from(ids, BigInt).sort(), String).filter((id) => idToHex(id).includes(text) || known.get(id)?.keys.some(isMatch));
+    const matching = sorted.filter((id) => idToHex(id).includes(text) || known.get(id)?.keys.some(isMatch));
     const [shown, leasePages] = this.leasePager.cut(matching, text);
     const leases = await readEach(shown, async (id) => {
       const lease = known.get(id);
@@ -138,7 +153,7 @@ export class LeasesView {
   /** A contender waits for every older key with the prefix, also for those of a lock with a longer name. @param {Bytes} name @returns {Promise<Child[] | null>} a row */
   async readLock(name) {
     const request = { ...encodeRange(rangeOfPrefix(name)), sort_target: 'CREATE', sort_order: 'ASCEND', limit: String(OLDEST_MAX) };
-    const response = await range(request).catch((error) => isDenied(error) ? null : Promise.reject(error));
+    const response = await range(request).catch(nullIfDenied);
     if (!response) {
       return [h('code', {}, keyNodes(name)), 'unknown', 'The user may not read the whole prefix.'];
     }
