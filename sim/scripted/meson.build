@@ -14,6 +14,7 @@ units += [['scripted', files(
   'half_done_member.c',
   'half_done_streams.c',
   'half_done_test.c',
+  'hash_checks_test.c',
   'leases_test.c',
   'members_test.c',
   'progress_test.c',
