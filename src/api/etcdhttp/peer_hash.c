@@ -1,5 +1,5 @@
 /* GET /members/hashkv on the peer port: returns the hash of this member's data at a revision, for the corruption
- * checks of other members (server/background/integrity/peer_hash.c).
+ * checks of other members (server/background/integrity/hash_collector.c).
  *
  * Compatibility: upstream's HashKVRequest and HashKVResponse in JSON, with its status codes and error messages. */
 #include "api/api_priv.h"

@@ -4,7 +4,7 @@
  *   1. Every heartbeat carries the leader's digest at one entry (digests.h). A follower whose own digest there is
  *      different or unknown requests a state check. The digest decides nothing else.
  *   2. The leader names an entry. All voters, and learners that want a check, report their state hashes there.
- *   3. The verdict is the hash that more than half of the configured voters have reported.
+ *   3. The verdict is the hash that more than half of the configured voters have reported (hash_round.h).
  *   4. A member with another hash is outvoted. It is fenced, and may replace its database with that of a leader
  *      whose hash is the verdict.
  *   5. A member with the leader's hash adopts the leader's digest, which ends its requests.
@@ -98,7 +98,8 @@ void comparison_on_install(struct server *server)
     digests_forget(server->member_status->digests);
     comparison->needs_verification = false;
     follower->relation = RELATION_PENDING;
-    follower->has_sample = follower->takes_part = follower->is_in_majority = false;
+    follower->part = PART_NONE;
+    follower->has_sample = follower->is_in_majority = false;
     comparison->wants_check = server->member_status->is_leader_copy;
 }
 
@@ -124,7 +125,7 @@ enum comparison_status comparison_get_status(const struct server *server)
     }
     const struct comparison_follower *follower = &comparison->follower;
     bool is_being_checked =
-        follower->takes_part && server->machine->applied >= follower->check_index;
+        follower->part != PART_NONE && server->machine->applied >= follower->check_index;
     return server->is_leader || is_being_checked ? COMPARISON_RUNNING : COMPARISON_NOT_STARTED;
 }
 
@@ -163,8 +164,7 @@ static void set_relation(struct comparison *comparison, enum relation relation)
     struct comparison_follower *follower = &comparison->follower;
     bool needs_check = relation == RELATION_UNKNOWN || relation == RELATION_DIFFERENT;
     /* No new check is needed during one: it ends in a verdict, or in a new digest that is compared again. */
-    bool is_being_checked = follower->takes_part && !follower->has_rebased;
-    if (relation != follower->relation && needs_check && !is_being_checked) {
+    if (relation != follower->relation && needs_check && follower->part != PART_JOINED) {
         comparison->wants_check = true;
         follower->is_in_majority = false;
     }
@@ -253,15 +253,15 @@ static void join_check(struct comparison *comparison, const struct notice *notic
     struct comparison_follower *follower = &comparison->follower;
     follower->check_id = notice->check_id;
     follower->check_index = notice->check_index;
-    follower->has_rebased = false;
     /* A member that still waits for a verdict needs the new check, because the old one is gone. */
     bool awaits_verdict = server->member_status->state.data != DATA_SOUND ||
                           follower->relation == RELATION_UNKNOWN ||
                           follower->relation == RELATION_DIFFERENT;
-    follower->takes_part =
+    bool takes_part =
         notice->check_id != 0 && notice->check_index != 0 && !comparison->is_resyncing &&
         (comparison->wants_check || awaits_verdict || check_needs_own_vote(server, notice));
-    if (follower->takes_part) {
+    follower->part = takes_part ? PART_JOINED : PART_NONE;
+    if (takes_part) {
         comparison->wants_check = false;
         digests_hash_at(server->member_status->digests, notice->check_index);
     }
@@ -273,10 +273,13 @@ static void judge_own_hash(struct comparison *comparison, const struct notice *n
 {
     struct server *server = comparison->server;
     struct comparison_follower *follower = &comparison->follower;
+    ASSERT(own != 0);
+    ASSERT(follower->part != PART_NONE);
     bool is_like_leader = own == notice->hash;
-    if (is_like_leader && (notice->flags & NOTICE_DIGEST_KNOWN) != 0 && !follower->has_rebased) {
+    if (is_like_leader && (notice->flags & NOTICE_DIGEST_KNOWN) != 0 &&
+        follower->part == PART_JOINED) {
         digests_rebase(server->member_status->digests, notice->digest);
-        follower->has_rebased = true;
+        follower->part = PART_REBASED;
         follower->relation = RELATION_PENDING;
     }
     comparison->needs_verification &= !is_like_leader && notice->verdict == 0;
@@ -324,14 +327,14 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
     if (notice->check_id != follower->check_id) {
         join_check(comparison, notice);
     }
-    if (follower->takes_part && own->status == STATE_HASH_MISSED) {
-        follower->takes_part = false;
+    if (follower->part != PART_NONE && own->status == STATE_HASH_MISSED) {
+        follower->part = PART_NONE;
         comparison->wants_check = true;
     }
     /* Request another check if this voter's hash is needed, but a snapshot or its promotion came after the check
      * began. */
-    comparison->wants_check |= !follower->takes_part && check_needs_own_vote(server, notice);
-    if (follower->takes_part && own->status == STATE_HASH_DONE) {
+    comparison->wants_check |= follower->part == PART_NONE && check_needs_own_vote(server, notice);
+    if (follower->part != PART_NONE && own->status == STATE_HASH_DONE) {
         judge_own_hash(comparison, notice, own->hash);
     }
 }
@@ -341,7 +344,7 @@ static struct report report_of(const struct comparison *comparison)
     const struct comparison_follower *follower = &comparison->follower;
     const struct state_hash *own = digests_state_hash(comparison->server->member_status->digests);
     struct report report = {.flags = REPORT_PRESENT, .check_id = follower->check_id};
-    if (follower->takes_part) {
+    if (follower->part != PART_NONE) {
         report.hash = own->hash;
         report.flags |= own->status != STATE_HASH_DONE ? REPORT_HASHING : 0;
     }

@@ -1,12 +1,12 @@
-/* The leader's side of the comparison (comparison.c): it starts state checks, counts the reported hashes, and
- * collects the requests of members that a majority has outvoted.
+/* The leader's side of the comparison (comparison.c): it starts state checks, which are the rounds of TRIGGER_DIGEST
+ * (hash_round.h), and collects their hashes and the requests of members that a majority has outvoted.
  *
  * Followers send a `struct report` in each heartbeat response, and the leader sends a `struct notice` in each heartbeat.
  * Building a notice drives everything: it looks for a verdict, updates the dispute, and starts the next check if a
  * member wants one. A hash, verdict or check ID of 0 means "none". */
 #include "server/member_status/comparison_priv.h"
 
-#include "base/planted.h"
+#include "server/member_status/hash_round.h"
 
 /* A check reads the whole database on every voter, so checks are this far apart, plus twice the time that the
  * last one took. */
@@ -54,42 +54,26 @@ static void drop_stale_state(struct comparison *comparison)
 
 /* ---- the verdict ----------------------------------------------------------------------------- */
 
-/* Returns true if a majority of the configured voters has reported `hash`; a silent voter counts against it. Members
- * whose database is an unconfirmed copy of a leader's count only if all voters agree. A joint configuration has no
- * majority. */
-static bool has_majority(const struct comparison *comparison, uint64_t hash)
+/* Counts the hashes that the current check has collected so far. */
+static struct hash_tally count_hashes(const struct comparison *comparison)
 {
     const struct server *server = comparison->server;
-    const struct raft_conf_state *configuration = &server->machine->conf_state;
-    bool is_own = own_hash(comparison)->hash == hash;
-    size_t votes = is_own && is_voter(server, server->machine->member_id);
-    size_t copies = server->member_status->is_leader_copy ? votes : 0;
-    size_t responses = 1;
-    for (size_t i = 0; i < comparison->leader.member_count; i++) {
-        const struct checked_member *member = &comparison->leader.members[i];
-        bool agrees = member->report.hash == hash && is_voter(server, member->id);
-        votes += agrees;
-        copies += agrees && (member->report.flags & REPORT_IS_COPY) != 0;
-        responses += member->report.hash != 0;
+    const struct comparison_leader *leader = &comparison->leader;
+    uint64_t own = own_hash(comparison)->hash;
+    struct hash_round round = {.trigger = TRIGGER_DIGEST,
+                               .own = {.member = server->machine->member_id,
+                                       .has_hash = own != 0,
+                                       .is_copy = server->member_status->is_leader_copy,
+                                       .hash = own},
+                               .count = leader->member_count};
+    for (size_t i = 0; i < leader->member_count; i++) {
+        const struct report *report = &leader->members[i].report;
+        round.others[i] = (struct member_hash){.member = leader->members[i].id,
+                                               .has_hash = report->hash != 0,
+                                               .is_copy = (report->flags & REPORT_IS_COPY) != 0,
+                                               .hash = report->hash};
     }
-    if (PLANTED(silence_agrees) && hash != 0 && is_own && responses == 1) {
-        return true;
-    }
-    return hash != 0 && configuration->voters_outgoing.count == 0 &&
-           (votes - copies >= quorum_size(configuration->voters.count) ||
-            votes == configuration->voters.count);
-}
-
-static void find_verdict(struct comparison *comparison)
-{
-    struct comparison_leader *leader = &comparison->leader;
-    if (leader->verdict == 0 && has_majority(comparison, own_hash(comparison)->hash)) {
-        leader->verdict = own_hash(comparison)->hash;
-    }
-    for (size_t i = 0; i < leader->member_count && leader->verdict == 0; i++) {
-        uint64_t hash = leader->members[i].report.hash;
-        leader->verdict = has_majority(comparison, hash) ? hash : 0;
-    }
+    return hash_round_count(&round, &server->machine->conf_state);
 }
 
 /* Compares the leader's own hash with the verdict, and reports the result as evidence. */
@@ -120,7 +104,6 @@ struct report_summary {
     bool is_running;         /* A member is still working on the current check. */
     bool is_wanted;          /* A member needs another one. */
     bool is_wanted_by_voter; /* A voter without a hash in this check is among them. */
-    bool has_difference;     /* A member has reported a hash other than the leader's. */
 };
 
 static struct report_summary summarize_reports(const struct comparison *comparison)
@@ -136,7 +119,6 @@ static struct report_summary summarize_reports(const struct comparison *comparis
     for (size_t i = 0; i < leader->member_count; i++) {
         const struct checked_member *member = &leader->members[i];
         const struct report *report = &member->report;
-        summary.has_difference |= report->hash != 0 && report->hash != own->hash;
         if (!is_responsive(server, member)) {
             continue;
         }
@@ -175,15 +157,21 @@ static void begin_check(struct comparison *comparison)
  * due. */
 static void advance_check(struct comparison *comparison)
 {
-    const struct comparison_leader *leader = &comparison->leader;
-    find_verdict(comparison);
+    struct comparison_leader *leader = &comparison->leader;
+    bool has_difference = false;
+    if (leader->check_id != 0 && leader->verdict == 0) {
+        ASSERT(hash_rule_of(TRIGGER_DIGEST)->consequence == CONSEQUENCE_FENCE);
+        const struct hash_tally tally = count_hashes(comparison);
+        leader->verdict = tally.majority_hash;
+        has_difference = tally.differing > 0;
+    }
     judge_self(comparison);
     struct report_summary summary = summarize_reports(comparison);
     const struct state_hash *own = own_hash(comparison);
     if (leader->verdict != 0) {
         comparison__set_disputed(comparison, false);
     } else if (own->hash != 0 && !summary.is_running && !summary.is_wanted_by_voter) {
-        comparison__set_disputed(comparison, summary.has_difference);
+        comparison__set_disputed(comparison, has_difference);
     }
     mono_ns due = leader->check_began + CHECK_PAUSE_NS + 3 * own->took_ns;
     if (summary.is_wanted && !summary.is_running && loop_now(comparison->server->loop) >= due) {
@@ -195,8 +183,8 @@ bool comparison__expects_verdict(struct comparison *comparison)
 {
     const struct server *server = comparison->server;
     drop_stale_state(comparison);
-    struct report_summary summary = summarize_reports(comparison);
-    return comparison->is_disputed || summary.is_running || summary.has_difference ||
+    return comparison->is_disputed || summarize_reports(comparison).is_running ||
+           count_hashes(comparison).differing > 0 ||
            loop_now(server->loop) - comparison->leader.began < 2 * server__election_ns(server);
 }
 
@@ -262,7 +250,7 @@ void comparison__on_report(struct comparison *comparison, member_id from,
     while (slot < leader->member_count && leader->members[slot].id != from) {
         slot++;
     }
-    if (slot == ARRAY_LEN(leader->members) ||
+    if (slot == ARRAY_LEN(leader->members) || from == server->machine->member_id ||
         member_set_find(server->machine->members, from) == NULL) {
         return;
     }

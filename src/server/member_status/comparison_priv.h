@@ -27,6 +27,13 @@ struct comparison_leader {
 /* PENDING: the digests have not been compared yet. UNKNOWN: this member or the leader has no digest. */
 enum relation { RELATION_PENDING, RELATION_SAME, RELATION_UNKNOWN, RELATION_DIFFERENT };
 
+/* This member's part in the leader's latest state check. */
+enum participation : uint8_t {
+    PART_NONE,
+    PART_JOINED,  /* It computes, or has, the state hash. */
+    PART_REBASED, /* Its hash was the leader's, so it has adopted the leader's digest. */
+};
+
 struct comparison_follower {
     raft_term term;
     enum relation relation; /* of this member's digest to the leader's */
@@ -36,8 +43,7 @@ struct comparison_follower {
     uint64_t sample_digest;
     uint64_t check_id; /* the leader's latest state check */
     raft_index check_index;
-    bool takes_part;  /* This member computes, or has, the state hash for that check. */
-    bool has_rebased; /* It has adopted the leader's digest in that check. */
+    enum participation part;
     /* Its hash was the verdict, so a different digest does not hold reads. */
     bool is_in_majority;
 

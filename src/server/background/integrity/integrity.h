@@ -25,36 +25,6 @@ bool checker_holds_clients(const struct server *server);
 /* Call it when another member's database has replaced this one's, so a CORRUPT alarm may be outdated. Accepts NULL. */
 void checker_on_install(struct checker *checker);
 
-/* One other member's hash, as fetched by peer_hash.c. */
-struct peer_hash {
-    struct peer_hashes *hashes;
-    struct peer_call *call; /* NULL once the call has finished */
-    raft_id member;
-    bool has_hash; /* false if the member did not respond, or lacks the revision */
-    uint32_t hash;
-    int64_t revision; /* the member's current revision */
-    int64_t compact_revision;
-};
-struct peer_hashes {
-    struct server *server;
-    int64_t revision; /* the requested revision */
-    struct peer_hash of[RAFT_MEMBERS_MAX];
-    size_t count;
-    size_t waiting;
-    void (*done)(void *ctx);
-    void *ctx;
-};
-struct peer_hashes *peer_hashes_new(struct server *server);
-void peer_hashes_free(struct peer_hashes **hashes);
-/* Fetches the hashes of all other members except read replicas. Calls done() when all calls have finished, or
- * immediately if there are none. */
-void peer_hashes_request(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
-                         void *ctx);
-/* Like peer_hashes_request(), for the newest revision of one member. */
-void peer_hashes_request_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
-                             void *ctx);
-void peer_hashes_cancel(struct peer_hashes *hashes); /* done() is not called. */
-
 /* ---- the keys of upstream members: upstream_check.c ------------------------------------------ */
 
 /* Call it when applying an entry has failed with `status`. */

@@ -1,16 +1,13 @@
-/* Compares this member's keys with those of upstream members, which take no part in comparison.c. It runs on leaders
- * and followers, and only reports a difference: two members alone cannot decide which of them is right.
+/* Runs the rounds of TRIGGER_UPSTREAM (server/member_status/hash_round.h), which compare this member's keys with those
+ * of one upstream member at a time. Those members take no part in a state check. Rounds run on leaders and followers,
+ * independently of those in corruption.c.
  *
- * A round fetches one member's HashKV at its newest revision, and then computes its own at that revision after a read
- * index. This member has then applied all that the other one had, so a missing revision is a difference too. Upstream
- * reads its compact revision and its rows at different moments, so a difference is reported when a second round
+ * Upstream reads its compact revision and its rows at different moments, so a difference is reported when a second round
  * confirms it. Rounds stay with a member that differs, until it agrees or no longer runs upstream etcd. */
 #include "server/background/tasks.h"
 
-#include "codec/proto/pb.h"
+#include "server/background/integrity/hash_collector.h"
 #include "server/background/integrity/integrity.h"
-
-#include "rpc.pb-c.h"
 
 /* Upstream applies no write while it hashes, and reads its whole database. So the pause between two rounds grows
  * with the database, unless --corrupt-check-time sets it. Without that flag, a database above ROUTINE_BYTES_MAX is
@@ -23,10 +20,7 @@
 
 struct upstream_check {
     struct server *server;
-    struct peer_hashes *hashes;
-    struct arena arena;
-    struct server_request request;
-    bool is_running;
+    struct hash_collector *collector;
     /* extra rounds due after such a refusal, enough to reach every member */
     size_t extra_rounds;
     mono_ns paused_at;   /* when the last round ended */
@@ -51,8 +45,9 @@ static void clear_mismatches(struct upstream_check *check)
     comparison_set_upstream_differs(check->server, false);
 }
 
-static void count_mismatch(struct upstream_check *check)
+static void count_mismatch(struct upstream_check *check, const struct hash_round *round)
 {
+    ASSERT(hash_rule_of(round->trigger)->consequence == CONSEQUENCE_REPORT);
     if (++check->mismatches == ROUNDS_TO_REPORT) {
         comparison_set_upstream_differs(check->server, true);
         LOG_ERROR(
@@ -63,14 +58,13 @@ static void count_mismatch(struct upstream_check *check)
             "replace a member, because the majority may be wrong",
             log_hex("local-member-id", check->server->machine->member_id),
             log_hex("remote-peer-id", check->member),
-            log_i64("revision", check->hashes->of[0].revision));
+            log_i64("revision", round->others[0].revision));
     }
 }
 
 static void begin_pause(struct upstream_check *check)
 {
     check->paused_at = loop_now(check->server->loop);
-    check->is_running = false;
 }
 
 static bool is_due(const struct upstream_check *check)
@@ -100,56 +94,29 @@ void upstream_check_on_refusal(struct server *server, enum request_kind kind, en
     }
 }
 
-/* Ends a round by comparing the hashes. They are comparable only at equal compact revisions. It is also a mismatch
- * if this member lacks the other's revision or compaction. */
-static void on_own_hash(struct server_request *request)
+static void log_skipped(const struct upstream_check *check, const char *reason)
 {
-    struct upstream_check *check = CONTAINER_OF(request, struct upstream_check, request);
-    const struct peer_hash *theirs = &check->hashes->of[0];
-    Etcdserverpb__HashKVResponse *own = NULL;
-    bool is_comparable = request->status == STATUS_OK &&
-                         pb_decode(&check->arena, &etcdserverpb__hash_kvresponse__descriptor,
-                                   request->reply, &own, NULL) == ERR_OK &&
-                         own->compact_revision == theirs->compact_revision;
-    bool differs =
-        is_comparable ? own->hash != theirs->hash : request->status == STATUS_FUTURE_REVISION;
-    bool lacks_compaction =
-        request->status == STATUS_OK && theirs->compact_revision > 0 &&
-        theirs->compact_revision > mvcc_compact_revision(check->server->machine->mvcc);
-    if (differs || lacks_compaction) {
-        count_mismatch(check);
-    } else if (is_comparable) {
-        check->extra_rounds -= check->extra_rounds > 0;
-        clear_mismatches(check);
-    } else {
-        LOG_DEBUG(&check->server->log, "skipped a comparison with an upstream member",
-                  log_error(request->status == STATUS_OK ? "the compact revisions differ"
-                                                         : status_row(request->status)->text));
-    }
-    arena_reset(&check->arena);
-    begin_pause(check);
+    LOG_DEBUG(&check->server->log, "skipped a comparison with an upstream member",
+              log_error(reason));
 }
 
-/* Computes this member's hash at the revision that the upstream member has reported. */
-static void on_upstream_hash(void *ctx)
+static void upstream_check_on_round(void *ctx, enum status status, const struct hash_round *round)
 {
     struct upstream_check *check = ctx;
-    struct server *server = check->server;
-    const struct peer_hash *theirs = &check->hashes->of[0];
-    if (check->hashes->count == 0 || !theirs->has_hash || theirs->revision <= 0) {
-        begin_pause(check);
+    begin_pause(check);
+    if (status != STATUS_OK) {
+        log_skipped(check, status_row(status)->text);
         return;
     }
-    Etcdserverpb__HashKVRequest *message =
-        pb_new(&check->arena, &etcdserverpb__hash_kvrequest__descriptor);
-    message->revision = theirs->revision;
-    check->request = (struct server_request){
-        .kind = REQUEST_HASH_KV,
-        .message = message,
-        .arena = &check->arena,
-        .done = on_own_hash,
-    };
-    server_submit_own(server, &check->request);
+    const struct hash_tally tally = hash_round_count(round, &check->server->machine->conf_state);
+    if (tally.differing > 0) {
+        count_mismatch(check, round);
+    } else if (tally.agreeing > 0) {
+        check->extra_rounds -= check->extra_rounds > 0;
+        clear_mismatches(check);
+    } else if (tally.silent < round->count) {
+        log_skipped(check, "the compact revisions differ");
+    }
 }
 
 static bool runs_upstream(const struct server *server, raft_id id)
@@ -173,7 +140,7 @@ static raft_id next_member(struct upstream_check *check)
 static void upstream_check_tick(struct server *server)
 {
     struct upstream_check *check = server->tasks->upstream_check;
-    if (check->is_running || server->is_stopping) {
+    if (!hash_collector_is_idle(check->collector) || server->is_stopping) {
         return;
     }
     if (check->mismatches > 0 && !runs_upstream(server, check->member)) {
@@ -188,8 +155,8 @@ static void upstream_check_tick(struct server *server)
     }
     check->member = check->mismatches > 0 ? check->member : next_member(check);
     if (check->member != RAFT_NONE) {
-        check->is_running = true;
-        peer_hashes_request_one(check->hashes, check->member, on_upstream_hash, check);
+        hash_collector_begin(check->collector, (struct hash_request){.trigger = TRIGGER_UPSTREAM,
+                                                                     .peer = check->member});
     }
 }
 
@@ -197,25 +164,19 @@ static void upstream_check_load(struct server *server)
 {
     struct upstream_check *check = BACKGROUND_NEW(server, struct upstream_check);
     check->server = server;
-    check->hashes = peer_hashes_new(server);
-    background_arena_init(server, &check->arena);
+    check->collector = hash_collector_new(server, upstream_check_on_round, check);
     begin_pause(check);
     server->tasks->upstream_check = check;
 }
 
 static void upstream_check_stop(struct server *server)
 {
-    peer_hashes_cancel(server->tasks->upstream_check->hashes);
-}
-
-static void upstream_check_close(struct server *server)
-{
     if (server->tasks->upstream_check != NULL) {
-        peer_hashes_free(&server->tasks->upstream_check->hashes);
+        hash_collector_cancel(server->tasks->upstream_check->collector);
     }
 }
 
 const struct background_task upstream_check_task = {.load = upstream_check_load,
                                                     .tick = upstream_check_tick,
                                                     .stop = upstream_check_stop,
-                                                    .close = upstream_check_close};
+                                                    .close = upstream_check_stop};
