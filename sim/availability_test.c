@@ -197,7 +197,7 @@ static void run_close(struct run *run)
         if (cluster->members[at].is_removed) {
             assert_int_equal(sim_member_exit(&cluster->members[at]), 0);
         } else if (sim_is_up(cluster->members[at].host)) {
-            assert_int_equal(member_status_state(cluster_server(cluster, at)).service,
+            assert_int_equal(member_status_get(cluster_server(cluster, at)).state.service,
                              SERVICE_NORMAL);
         }
     }

@@ -196,7 +196,7 @@ static void check_new_leader(struct run *run, unsigned at, struct server *server
 
 static void check_outvoted(struct run *run, unsigned at, const struct server *server)
 {
-    const char *error = comparison_error(server);
+    const char *error = member_status_get(server).inconsistency;
     unsigned counts[MOMENTS] = {0};
     bool has_other_majority = false;
     if (run->mistake != MISTAKE_RESTORE || error == NULL || strstr(error, "differs from") == NULL) {
@@ -224,7 +224,7 @@ static void check_read(struct run *run, unsigned at)
         if ((leads(run, i, host->read_term) || leads(run, i, term_of(server_at(run, at)))) &&
             sim_now(run->cluster.sim) >= run->hosts[i].paused_until) {
             has_leader |= leads(run, i, host->read_term);
-            has_history |= comparison_error(server_at(run, i)) != NULL ||
+            has_history |= member_status_get(server_at(run, i)).inconsistency != NULL ||
                            old_keys_at(run, at) == old_keys_at(run, i);
         }
     }
@@ -276,7 +276,8 @@ static void check_step(struct run *run)
         check_outvoted(run, at, server);
         run->hosts[at].fenced_steps =
             server_is_fenced(server) ? run->hosts[at].fenced_steps + 1 : 0;
-        if (!run->has_differed && (server_is_fenced(server) || comparison_error(server) != NULL)) {
+        if (!run->has_differed &&
+            (server_is_fenced(server) || member_status_get(server).inconsistency != NULL)) {
             RUN_FAIL(run, "m%u reports an inconsistency, although all data is equal", at + 1);
         }
     }
@@ -467,7 +468,7 @@ static const char *unsettled_reason(struct run *run)
     for (unsigned at = 0; at < run->cluster.count && leader < run->voters; at++) {
         const struct server *server = server_at(run, at);
         differ |= server != NULL && run->hosts[at].keys != run->hosts[leader].keys;
-        is_reported |= server != NULL && comparison_error(server) != NULL;
+        is_reported |= server != NULL && member_status_get(server).inconsistency != NULL;
     }
     if (leader >= run->voters) {
         return "there is no leader";

@@ -191,7 +191,7 @@ TEST(operator_scenarios, three_different_members_report_a_dispute)
     open_restored(&run, OLDEST, MIDDLE, NEWEST);
     settle(&run);
     for (unsigned at = 0; at < VOTERS; at++) {
-        assert_non_null(comparison_error(server_at(&run, at)));
+        assert_non_null(member_status_get(server_at(&run, at)).inconsistency);
     }
     assert_int_equal(run.replacements, 0);
     operator_close(&run);

@@ -127,7 +127,7 @@ static void check_successor(struct run *run, unsigned at)
     } else if (server != NULL && has_key(server, "discarded")) {
         RUN_FAIL(run, "the successor's m%u has a write of its predecessor", at + 1);
     } else if (server != NULL && run->hosts[at].lacks_a_member &&
-               member_status_state(server).phase == PHASE_DIVERGED && has_key(server, "kept")) {
+               member_status_get(server).state.phase == PHASE_DIVERGED && has_key(server, "kept")) {
         run->has_diverged = true;
     } else if (server != NULL && (server->is_stopping || server_is_fenced(server))) {
         RUN_FAIL(run, "the successor's m%u has stopped serving", at + 1);

@@ -114,8 +114,8 @@ TEST(resync, a_member_that_only_reports_keeps_its_data_and_serves)
     struct cluster c;
     cluster_open(&c, 1, 3, (const char *const[]){"--on-inconsistency=report", NULL});
     make_inconsistent(&c, c.followers[0]);
-    assert_non_null(comparison_error(cluster_server(&c, c.followers[0])));
-    assert_null(comparison_error(cluster_server(&c, c.followers[1])));
+    assert_non_null(member_status_get(cluster_server(&c, c.followers[0])).inconsistency);
+    assert_null(member_status_get(cluster_server(&c, c.followers[1])).inconsistency);
     assert_true(serves_reads(&c, c.followers[0]));
     assert_int_equal(c.snapshots, 0);
     cluster_close(&c);

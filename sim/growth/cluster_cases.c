@@ -1,6 +1,7 @@
 /* Growth cases for what members do among themselves, in the size of their state. */
 #include "growth.h"
 
+#include "server/member_status/comparison.h"
 #include "server/request/requests.h"
 
 #include "rpc.pb-c.h"
@@ -111,7 +112,7 @@ static void stay_idle(struct growth *g)
 GROWTH_CASE(idle_cluster, .prepare = fill_state, .run = stay_idle, .n = 200, .members = 3,
             .is_logarithmic = true,
             .tasks = {&links_task, &roster_task, &priority_task, &health_metrics_task,
-                      &root_user_task, &verdict_task})
+                      &root_user_task, &vitals_task})
 
 /* Without upstream members, a cluster records its version only at its bootstrap. */
 static void record_version(struct growth *g)

@@ -122,7 +122,7 @@ TEST(comparison_leader, a_dispute_waits_for_the_voters_that_may_still_settle_it)
     report(BOB, 0, 0);
     stage_change(RAFTPB_REMOVE_NODE, ANN);
     stage_ticks(1);
-    assert_null(comparison_error(stage.server));
+    assert_null(member_status_get(stage.server).inconsistency);
     stage_close();
 }
 
@@ -219,6 +219,6 @@ TEST(comparison_leader, the_last_voter_is_its_own_majority)
     assert_int_equal(stage_state().data, DATA_OUTVOTED);
     stage_change(RAFTPB_REMOVE_NODE, ANN);
     stage_ticks(1);
-    assert_null(comparison_error(stage.server));
+    assert_null(member_status_get(stage.server).inconsistency);
     stage_close();
 }

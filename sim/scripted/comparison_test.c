@@ -38,11 +38,11 @@ TEST(comparison, another_digest_holds_linearizable_reads_until_the_majority_conf
     stage_open_follower(3, NULL);
     assert_int_equal(report().flags, REPORT_PRESENT | REPORT_SAME_DIGEST);
     assert_false(holds_reads());
-    assert_false(comparison_suspects_difference(stage.server));
+    assert_false(member_status_get(stage.server).suspects_difference);
     for (int round = 0; round < 2; round++) {
         stage.digest_offset = 1;
         assert_int_equal(report().flags, REPORT_PRESENT | REPORT_WANTS_CHECK);
-        assert_true(comparison_suspects_difference(stage.server));
+        assert_true(member_status_get(stage.server).suspects_difference);
         assert_true(holds_reads());
         assert_string_equal(world_get(&stage.world, "k", true), "");
         uint64_t own = check(0);
@@ -100,12 +100,13 @@ TEST(comparison, only_a_verdict_or_a_dispute_over_known_digests_fences)
         assert_int_equal(backend_digest(stage.server->machine->backend).sum, digest);
         assert_int_equal(stage_metric("etcdc_server_data_disputed"), is_disputed);
         assert_int_equal(stage_logged("and no majority of members agrees"), is_disputed);
-        assert_int_equal(comparison_error(stage.server) == NULL, is_sound && !is_disputed);
-        assert_true(comparison_suspects_difference(stage.server));
+        assert_int_equal(member_status_get(stage.server).inconsistency == NULL,
+                         is_sound && !is_disputed);
+        assert_true(member_status_get(stage.server).suspects_difference);
 
         stage_restart(NULL);
         assert_int_equal(stage_state().data, cases[i].result);
-        assert_int_equal(comparison_error(stage.server) == NULL, is_sound);
+        assert_int_equal(member_status_get(stage.server).inconsistency == NULL, is_sound);
         assert_int_equal(stage_metric("etcdc_server_data_inconsistent"),
                          cases[i].result == DATA_OUTVOTED);
         stage_close();
@@ -145,10 +146,10 @@ TEST(comparison, a_member_hashes_only_if_its_vote_or_its_own_verdict_is_missing)
     assert_int_equal(check(own), own);
 
     /* A member that does not apply entries would never reach the check's entry. */
-    comparison_set_resyncing(stage.server, true, false);
+    comparison_set_resync_step(stage.server, RESYNC_READING);
     assert_int_equal(check(0), 0);
     assert_false(reports(REPORT_WANTS_CHECK));
-    comparison_set_resyncing(stage.server, false, false);
+    comparison_set_resync_step(stage.server, RESYNC_IDLE);
     assert_true(reports(REPORT_WANTS_CHECK));
     notice->check_id++;
     notice->check_index = 0;
@@ -246,8 +247,8 @@ TEST(comparison, a_deposed_leaders_notice_is_ignored_and_a_member_that_only_repo
     stage_open_follower(3, "--on-inconsistency=report");
     fake.of[BOB].extensions.notice.flags |= NOTICE_DISPUTED;
     stage_send(BOB, (struct raft_message){.type = RAFT_MSG_HEARTBEAT, .term = stage.term - 1});
-    assert_null(comparison_error(stage.server));
-    comparison_set_upstream_differs(stage.server, true);
+    assert_null(member_status_get(stage.server).inconsistency);
+    comparison_set_differing_upstream(stage.server, fake.of[BOB].id);
     assert_int_equal(stage_metric("etcdc_server_data_disputed"), 1);
     stage.digest_offset = 1;
     (void)check(OTHER);
@@ -265,7 +266,7 @@ TEST(comparison, a_copied_database_says_so_across_restarts_until_a_majority_conf
     assert_true(reports(REPORT_FENCED));
     member_status_mark_leader_copy(stage.server);
     member_status_on_install(stage.server);
-    assert_false(comparison_suspects_difference(stage.server));
+    assert_false(member_status_get(stage.server).suspects_difference);
     stage.digest_offset = 0;
     const uint64_t copy = REPORT_PRESENT | REPORT_SAME_DIGEST | REPORT_WANTS_CHECK | REPORT_IS_COPY;
     assert_int_equal(report().flags, copy);

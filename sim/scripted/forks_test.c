@@ -141,14 +141,14 @@ TEST(forks, a_leader_of_another_history_must_prove_its_majority_unless_the_membe
         open_with_history(only_reports ? "--on-inconsistency=report" : NULL);
         assert_int_equal(admits(BOB, RAFT_MSG_VOTE, 3, other), only_reports);
         assert_int_equal(admits(BOB, RAFT_MSG_APP, 3, NULL), only_reports);
-        assert_false(forks_followed_conflicting_leader(stage.server));
+        assert_false(member_status_get(stage.server).followed_conflicting_leader);
         assert_int_equal(admits(BOB, which < 2 ? RAFT_MSG_HEARTBEAT : RAFT_MSG_SNAP, 3, other),
                          only_reports);
         assert_int_equal(stage_count(BOB, RAFT_MSG_READ_INDEX), !only_reports);
-        assert_int_equal(forks_followed_conflicting_leader(stage.server), only_reports);
+        assert_int_equal(member_status_get(stage.server).followed_conflicting_leader, only_reports);
 
         member_status_on_install(stage.server); /* That leader's database ends the own history. */
-        assert_false(forks_followed_conflicting_leader(stage.server));
+        assert_false(member_status_get(stage.server).followed_conflicting_leader);
         assert_int_equal(own_record(2).first, 4);
         stage_ticks(1);
         stage_restart(NULL);

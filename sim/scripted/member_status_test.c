@@ -19,7 +19,7 @@ TEST(member_status, an_unreadable_or_unknown_verdict_fences_until_an_operator_ch
         stage_restart(NULL);
         assert_int_equal(stage_state().data, DATA_UNVERIFIED);
         assert_true(stage.server->member_status->is_leader_copy);
-        assert_non_null(strstr(comparison_error(stage.server), "member/standing"));
+        assert_non_null(strstr(member_status_get(stage.server).inconsistency, "member/standing"));
         assert_ends(stage_submit(call_get("k")), STATUS_FENCED);
         stage_stop();
         if (i == 0) {

@@ -217,7 +217,7 @@ TEST(progress, without_failover_or_other_voters_a_member_keeps_its_clients)
     stays(SERVICE_NORMAL, 12);
     assert_null(fake_call(BOB, CONTACT));
     stage_restart("--client-failover=false");
-    assert_false(progress_is_catching_up(stage.server));
+    assert_false(member_status_get(stage.server).is_catching_up);
     stage_close();
     stage_open_leader(1, NULL);
     stage_stall_disk(true); /* It cannot elect itself again. */
@@ -233,26 +233,26 @@ TEST(progress, a_restarted_member_catches_up_for_a_bounded_time_and_only_with_a_
     stage.drops_proposals = true;
     stage_restart(NULL);
     stage_ticks(6);
-    assert_true(progress_is_catching_up(stage.server));
+    assert_true(member_status_get(stage.server).is_catching_up);
     stage_ticks(1);
-    assert_false(progress_is_catching_up(stage.server));
+    assert_false(member_status_get(stage.server).is_catching_up);
 
     stage.leader = ANN;
     stage.applied_ahead = 1;
     stage_ticks(592);
-    assert_true(progress_is_catching_up(stage.server));
+    assert_true(member_status_get(stage.server).is_catching_up);
     stage_ticks(1);
-    assert_false(progress_is_catching_up(stage.server));
+    assert_false(member_status_get(stage.server).is_catching_up);
 
     stage_restart(NULL);
     stage.leader = ANN;
     stage.applied_ahead = 0;
     stays(SERVICE_NORMAL, 2);
-    assert_false(progress_is_catching_up(stage.server));
+    assert_false(member_status_get(stage.server).is_catching_up);
 
     stage_restart(NULL);
     assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
-    assert_false(progress_is_catching_up(stage.server));
+    assert_false(member_status_get(stage.server).is_catching_up);
     stage_close();
 }
 
@@ -266,9 +266,9 @@ TEST(progress, an_upstream_leader_shows_its_progress_only_with_entries)
     stays(SERVICE_DELAYED, 10);
     stage_stall_disk(true);
     stage_append(RAFT_ENTRY_NORMAL, NULL);
-    assert_true(progress_is_catching_up(stage.server));
+    assert_true(member_status_get(stage.server).is_catching_up);
     stage_stall_disk(false);
-    assert_false(progress_is_catching_up(stage.server));
+    assert_false(member_status_get(stage.server).is_catching_up);
     stays(SERVICE_NORMAL, 10);
     stage_close();
 }

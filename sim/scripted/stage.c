@@ -361,7 +361,7 @@ struct raft_status stage_raft(void)
 
 struct member_state stage_state(void)
 {
-    return member_status_state(stage.server);
+    return member_status_get(stage.server).state;
 }
 
 uint64_t stage_metric(const char *series)

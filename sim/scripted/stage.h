@@ -12,6 +12,7 @@
 #include "fake_peers.h"
 
 #include "codec/proto/raftpb.h"
+#include "server/member_status/comparison.h"
 #include "server/server_fixture.h"
 
 struct stage {

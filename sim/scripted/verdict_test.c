@@ -1,7 +1,5 @@
-/* server/background/health/verdict.c: the three facts, and the checks and the failure tolerance that follow from them. */
+/* server/background/health/vitals.c: the three facts, and the checks and the failure tolerance that follow from them. */
 #include "stage.h"
-
-#include "server/verdict.h"
 
 #define FAULT_TICKS 72
 #define GRACE_TICKS 11
@@ -163,7 +161,7 @@ TEST(verdict, a_slow_disk_that_is_never_idle_is_healthy)
         for (unsigned i = 0; i < 4; i++) {
             (void)stage_submit(call_put("k", "v"));
             stage_ticks(8);
-            assert_null(server_fault(stage.server));
+            assert_null(member_status_get(stage.server).fault);
         }
         assert_ends(check, STATUS_OK);
     }

@@ -17,7 +17,7 @@ server_lib = static_library('server', files(
   'write_window.c',
   'background/tasks.c',
   'background/health/health_metrics.c',
-  'background/health/verdict.c',
+  'background/health/vitals.c',
   'background/integrity/compact_hash.c',
   'background/integrity/corruption.c',
   'background/integrity/hash_collector.c',

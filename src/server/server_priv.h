@@ -94,7 +94,7 @@ struct requests;
 struct runtime;
 struct server_metrics;
 struct server_watch;
-struct member_status;
+struct status_keeper;
 
 /* State that only one part needs does not belong here, but in that part. */
 struct server {
@@ -115,7 +115,7 @@ struct server {
     struct server_metrics *metrics;
     /* Each of these is opaque outside its directory. */
     struct requests *requests;
-    struct member_status *member_status;
+    struct status_keeper *member_status;
     struct background_tasks *tasks;
     struct background_memory *background_memory; /* background_task.c */
     struct runtime *runtime;

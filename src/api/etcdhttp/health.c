@@ -2,7 +2,7 @@
  *
  * A probe runs its checks in order; those that read go through the server as a client's Range
  * would, so a probe answers "true" only when the member really serves. The linearizable read
- * also requires the facts of server/verdict.h; the serializable one, for liveness, does not. The probe is embedded in the
+ * also requires a status without a fault; the serializable one, for liveness, does not. The probe is embedded in the
  * request's arena and waits there for the server. */
 #include "api/api_priv.h"
 
@@ -10,7 +10,7 @@
 #include "base/text/log_recent.h"
 #include "machine/alarm.h"
 #include "peer/peer_health.h"
-#include "server/verdict.h"
+#include "server/member_status/member_status.h"
 
 #include "rpc.pb-c.h"
 
@@ -98,7 +98,7 @@ static void read_one(struct probe *probe, bool is_serializable)
         .may_refuse = probe->type != NULL ? has_waited_enough : NULL,
     };
     /* The read could wait for that disk without end. */
-    probe->request.text = is_serializable ? NULL : server_verdict(api->server).storage;
+    probe->request.text = is_serializable ? NULL : member_status_get(api->server).storage_fault;
     if (probe->request.text != NULL) {
         server_reject(api->server, &probe->request, STATUS_UNHEALTHY);
     } else {
@@ -159,7 +159,8 @@ static const char *check_learner(struct probe *probe)
 /* A restart would take a member that still serves out of service until its disk returns. */
 static bool is_hung(const struct server *server)
 {
-    return server_log_hangs_ns(server) >= HUNG_WRITE_NS && server_verdict(server).service != NULL;
+    return server_log_hangs_ns(server) >= HUNG_WRITE_NS &&
+           member_status_get(server).service_fault != NULL;
 }
 
 /* Ours. It is among the checks of /livez only while it fails, so that a healthy member answers as

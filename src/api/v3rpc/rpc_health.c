@@ -6,7 +6,7 @@
 #include "api/v3rpc/rpc_priv.h"
 
 #include "machine/alarm.h"
-#include "server/verdict.h"
+#include "server/member_status/member_status.h"
 
 #include "health.pb-c.h"
 
@@ -62,7 +62,7 @@ static uint8_t status_of(const struct server *server, enum service service)
         }
     }
     bool is_excluded = service == OF_READYZ && server_is_learner(server);
-    return !is_excluded && server_fault(server) == NULL ? SERVING : NOT_SERVING;
+    return !is_excluded && member_status_get(server).fault == NULL ? SERVING : NOT_SERVING;
 }
 
 /* It lives in the call's arena. */

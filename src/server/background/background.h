@@ -8,7 +8,7 @@
 #ifndef SERVER_BACKGROUND_H
 #define SERVER_BACKGROUND_H
 
-#include "server/member_status/member_status.h"
+#include "server/member_status/hooks.h"
 
 void background_open(struct server *server);
 void background_load(struct server *server);

@@ -53,7 +53,7 @@ static const struct background_task *const tasks[] = {
     &refusals_task,
     &root_user_task,
     &space_quorum_task,
-    &verdict_task,
+    &vitals_task,
     &safety_copy_task,
 };
 

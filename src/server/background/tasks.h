@@ -40,8 +40,8 @@ struct background_tasks {
     struct upstream_check *upstream_check;
     struct v2_expiry *v2_expiry;
     struct versions *versions;
-    struct vitals *vitals; /* verdict.c */
-    bool has_new_members;  /* the membership has changed in this turn */
+    struct vitals *vitals;
+    bool has_new_members; /* the membership has changed in this turn */
     bool has_new_urls;
     mono_ns dns_fresh_at;   /* connections.c */
     struct list deliveries; /* of snapshots to other members */
@@ -81,7 +81,7 @@ extern const struct background_task transfer_task;         /* transfer.c */
 extern const struct background_task upstream_check_task;   /* upstream_check.c */
 extern const struct background_task v2_task;               /* v2.c */
 extern const struct background_task v2_stats_task;         /* v2_stats.c */
-extern const struct background_task verdict_task;          /* verdict.c */
 extern const struct background_task versions_task;         /* versions.c */
+extern const struct background_task vitals_task;           /* vitals.c */
 
 #endif

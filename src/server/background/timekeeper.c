@@ -499,7 +499,7 @@ static void observe_store(struct timekeeper *keeper)
     }
     (void)update_clock(keeper);
     if (keeper->index_requested_ms > keeper->confirmed_ms &&
-        !comparison_suspects_difference(server)) {
+        !member_status_get(server).suspects_difference) {
         keeper->confirmed_ms = keeper->index_requested_ms;
         keeper->is_alone = is_only_member(server);
         forget_compacted(keeper);
@@ -671,7 +671,7 @@ static void start(struct server *server)
     timer_init(&keeper->timer, timekeeper_on_second);
     read_file(keeper);
     server->tasks->timekeeper = keeper;
-    if (member_status_began_forced(server)) {
+    if (member_status_get(server).began_forced) {
         discard_outage(keeper);
     }
     start_clock(keeper);

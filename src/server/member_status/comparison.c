@@ -27,18 +27,14 @@
 
 #include "base/planted.h"
 #include "server/member_status/divergence.h"
+#include "server/member_status/forks.h"
 
-static bool only_reports(const struct server *server)
-{
-    return server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
-}
-
-/* ---- what this member concludes -------------------------------------------------------------- */
+/* ---- findings -------------------------------------------------------------------------------- */
 
 static void export_disputed(const struct comparison *comparison)
 {
     metric_set(comparison->disputed_metric,
-               comparison->is_disputed || comparison->upstream_differs);
+               comparison->is_disputed || comparison->differing_upstream != RAFT_NONE);
 }
 
 void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
@@ -53,25 +49,57 @@ void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
     export_disputed(comparison);
 }
 
-void comparison_set_upstream_differs(struct server *server, bool differs)
+void comparison_set_differing_upstream(struct server *server, member_id id)
 {
-    server->member_status->comparison->upstream_differs = differs;
+    server->member_status->comparison->differing_upstream = id;
     export_disputed(server->member_status->comparison);
 }
 
-const char *comparison_error(const struct server *server)
+member_id comparison_differing_upstream(const struct server *server)
+{
+    return server->member_status->comparison->differing_upstream;
+}
+
+unsigned comparison_find_unverified(const struct server *server)
+{
+    bool is_unverified = server->member_status->comparison->needs_verification &&
+                         !member_status__is_upstream(server, raft_leader(node_raft(server->node)));
+    return is_unverified ? FINDING_UNVERIFIED : 0;
+}
+
+unsigned comparison_find_doubtful_history(const struct server *server)
+{
+    const struct comparison_follower *follower = &server->member_status->comparison->follower;
+    raft_id leader = raft_leader(node_raft(server->node));
+    if (leader == server->machine->member_id || PLANTED(fork_serves)) {
+        return 0;
+    }
+    if (follower->relation == RELATION_DIFFERENT && !follower->is_in_majority) {
+        return FINDING_DOUBTFUL_HISTORY;
+    }
+    /* The doubt about a new session lasts at most an election timeout: a leader that is slow to apply has no recent
+     * sample, and must not stop all reads. */
+    bool is_doubtful =
+        !follower->is_session_verified && !member_status__is_upstream(server, leader) &&
+        loop_now(server->loop) - follower->session_began < server__election_ns(server);
+    return is_doubtful ? FINDING_DOUBTFUL_HISTORY : 0;
+}
+
+unsigned comparison_findings(const struct server *server)
 {
     const struct comparison *comparison = server->member_status->comparison;
-    if (server->member_status->state.data == DATA_OUTVOTED) {
-        return "data inconsistency detected: this member differs from the majority";
-    }
-    if (comparison->is_disputed || server->member_status->state.data == DATA_DISSENTING) {
-        return "data inconsistency detected: members differ, and no majority agrees";
-    }
-    return server->member_status->state.data == DATA_UNVERIFIED
-               ? "member/standing is corrupt, and no majority has confirmed this member's data yet"
-               : NULL;
+    const struct comparison_follower *follower = &comparison->follower;
+    bool is_covered =
+        follower->part != PART_NONE && server->machine->applied >= follower->check_index;
+    unsigned findings =
+        comparison_find_unverified(server) | comparison_find_doubtful_history(server);
+    findings |= comparison->is_disputed ? FINDING_DISPUTE : 0;
+    findings |= follower->relation == RELATION_DIFFERENT ? FINDING_OTHER_DIGEST : 0;
+    findings |= server->is_leader || is_covered ? FINDING_IN_CHECK : 0;
+    return findings;
 }
+
+/* ---- checking and replacing data ------------------------------------------------------------- */
 
 bool comparison_take_offer(struct server *server)
 {
@@ -80,10 +108,9 @@ bool comparison_take_offer(struct server *server)
     return has_offer;
 }
 
-void comparison_set_resyncing(struct server *server, bool is_resyncing, bool wants_database)
+void comparison_set_resync_step(struct server *server, enum resync_step step)
 {
-    server->member_status->comparison->is_resyncing = is_resyncing;
-    server->member_status->comparison->wants_database = wants_database;
+    server->member_status->comparison->resync = step;
 }
 
 void comparison_request_check(struct server *server)
@@ -101,32 +128,6 @@ void comparison_on_install(struct server *server)
     follower->part = PART_NONE;
     follower->has_sample = follower->is_in_majority = false;
     comparison->wants_check = server->member_status->is_leader_copy;
-}
-
-bool comparison_suspects_difference(const struct server *server)
-{
-    const struct comparison *comparison = server->member_status->comparison;
-    return comparison_error(server) != NULL || comparison->follower.relation == RELATION_DIFFERENT;
-}
-
-enum comparison_status comparison_get_status(const struct server *server)
-{
-    const struct comparison *comparison = server->member_status->comparison;
-    enum data_verdict verdict = server->member_status->state.data;
-    if (verdict == DATA_OUTVOTED || verdict == DATA_DISSENTING) {
-        return COMPARISON_DATA_DIFFERS;
-    }
-    if (!comparison->needs_verification ||
-        member_status__is_upstream(server, raft_leader(node_raft(server->node)))) {
-        return COMPARISON_NOT_NEEDED;
-    }
-    if (comparison->is_disputed) {
-        return COMPARISON_NO_MAJORITY;
-    }
-    const struct comparison_follower *follower = &comparison->follower;
-    bool is_being_checked =
-        follower->part != PART_NONE && server->machine->applied >= follower->check_index;
-    return server->is_leader || is_being_checked ? COMPARISON_RUNNING : COMPARISON_NOT_STARTED;
 }
 
 /* ---- digests --------------------------------------------------------------------------------- */
@@ -215,26 +216,20 @@ static void on_leader_digest(struct comparison *comparison, const struct notice 
     compare_sample(comparison);
 }
 
-bool comparison_holds_reads(struct server *server)
+void comparison_before_reads(struct server *server)
 {
     struct comparison *comparison = server->member_status->comparison;
-    const struct comparison_follower *follower = &comparison->follower;
     const struct raft *raft = node_raft(server->node);
     raft_id leader = raft_leader(raft);
-    if (only_reports(server) || leader == server->machine->member_id || PLANTED(fork_serves)) {
-        return false;
+    if (leader == server->machine->member_id ||
+        server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT ||
+        PLANTED(fork_serves)) {
+        return;
     }
     if (leader != RAFT_NONE) {
         track_session(comparison, leader, raft_current_term(raft));
     }
     compare_sample(comparison);
-    if (follower->relation == RELATION_DIFFERENT && !follower->is_in_majority) {
-        return true;
-    }
-    /* Wait until the session is verified, but at most an election timeout: a leader that is slow to apply has no
-     * recent sample, and must not stop all reads. */
-    return !follower->is_session_verified && !member_status__is_upstream(server, leader) &&
-           loop_now(server->loop) - follower->session_began < server__election_ns(server);
 }
 
 /* ---- state checks ---------------------------------------------------------------------------- */
@@ -258,7 +253,7 @@ static void join_check(struct comparison *comparison, const struct notice *notic
                           follower->relation == RELATION_UNKNOWN ||
                           follower->relation == RELATION_DIFFERENT;
     bool takes_part =
-        notice->check_id != 0 && notice->check_index != 0 && !comparison->is_resyncing &&
+        notice->check_id != 0 && notice->check_index != 0 && comparison->resync == RESYNC_IDLE &&
         (comparison->wants_check || awaits_verdict || check_needs_own_vote(server, notice));
     follower->part = takes_part ? PART_JOINED : PART_NONE;
     if (takes_part) {
@@ -349,8 +344,9 @@ static struct report report_of(const struct comparison *comparison)
         report.flags |= own->status != STATE_HASH_DONE ? REPORT_HASHING : 0;
     }
     report.flags |= follower->relation == RELATION_SAME ? REPORT_SAME_DIGEST : 0;
-    report.flags |= comparison->wants_check && !comparison->is_resyncing ? REPORT_WANTS_CHECK : 0;
-    report.flags |= comparison->wants_database ? REPORT_WANTS_DATABASE : 0;
+    report.flags |=
+        comparison->wants_check && comparison->resync == RESYNC_IDLE ? REPORT_WANTS_CHECK : 0;
+    report.flags |= comparison->resync == RESYNC_WAITING ? REPORT_WANTS_DATABASE : 0;
     report.flags |= server_is_fenced(comparison->server) ? REPORT_FENCED : 0;
     report.flags |= comparison->server->member_status->is_leader_copy ? REPORT_IS_COPY : 0;
     return report;

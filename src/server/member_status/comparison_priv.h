@@ -64,11 +64,10 @@ struct comparison {
     bool is_disputed;     /* Hashes differ, and none has a majority. */
     /* The data is restored or migrated, or its verdict is lost, and no comparison has judged it yet. */
     bool needs_verification;
-    bool upstream_differs;
-    bool wants_check;    /* This member requests a new state check. */
-    bool has_offer;      /* The leader has the majority's data, and this member has not. */
-    bool is_resyncing;   /* resync.c has paused applying, so this member joins no check. */
-    bool wants_database; /* resync.c waits for the leader's database. */
+    member_id differing_upstream;
+    bool wants_check;        /* This member requests a new state check. */
+    bool has_offer;          /* The leader has the majority's data, and this member has not. */
+    enum resync_step resync; /* A member that has paused applying joins no check. */
     struct comparison_follower follower;
     struct comparison_leader leader;
     struct metric *disputed_metric;

@@ -26,6 +26,9 @@ bool forks_reject(struct server *server, const struct raft_message *message,
  * `heartbeat` has not shown that it has them. */
 bool forks_leader_may_lack_commits(const struct server *server,
                                    const struct raft_message *heartbeat);
+/* The next two return the fields of `struct member_status`. */
+bool forks_followed_conflicting_leader(const struct server *server);
+enum data_origin forks_data_origin(const struct server *server);
 /* Call it when another member's database has replaced this one's. */
 void forks_on_install(struct server *server);
 

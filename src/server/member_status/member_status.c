@@ -24,14 +24,38 @@
 /* An exit waits this long for the last writes to the WAL, which the mark is bound to. */
 #define DRAIN_NS (2 * NS_PER_SEC)
 
-bool member_status_may(const struct server *server, enum permission permission)
+/* Evaluates only the finding that can withdraw the permission, because each entry and each read asks. */
+static bool is_withdrawn(const struct server *server, enum permission permission)
 {
-    return (server->member_status->permissions & permission) != 0;
+    unsigned findings = permission == MAY_OVERWRITE ? comparison_find_unverified(server)
+                                                    : comparison_find_doubtful_history(server);
+    return findings != 0 &&
+           (member_findings_deny(findings, server->config->inconsistency_action) & permission) != 0;
 }
 
-struct member_state member_status_state(const struct server *server)
+bool member_status_may(const struct server *server, enum permission permission)
 {
-    return server->member_status->state;
+    return (server->member_status->permissions & permission) != 0 &&
+           ((permission & (MAY_USE_READ_INDEX | MAY_OVERWRITE)) == 0 ||
+            !is_withdrawn(server, permission));
+}
+
+struct member_status member_status_get(const struct server *server)
+{
+    const struct status_keeper *keeper = server->member_status;
+    ASSERT(keeper->vitals_findings != nullptr);
+    struct member_status status = {
+        .state = keeper->state,
+        .findings = comparison_findings(server) | keeper->vitals_findings(server),
+        .origin = forks_data_origin(server),
+        .began_forced = keeper->origin.is_forced,
+        .followed_conflicting_leader = forks_followed_conflicting_leader(server),
+        .is_catching_up = progress_is_catching_up(server),
+        .differing_upstream = comparison_differing_upstream(server),
+        .refusal = server_unavailable_reason(server),
+    };
+    member_status_conclude(&status, server->config->inconsistency_action);
+    return status;
 }
 
 bool server_is_fenced(const struct server *server)
@@ -50,12 +74,12 @@ void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_
 
 /* Writes member/standing. It leaves the corrupt file of a DATA_UNVERIFIED member in place, so that the next start is
  * unverified too. */
-static void store_verdict(const struct member_status *member_status, bool is_synchronous)
+static void store_verdict(const struct status_keeper *keeper, bool is_synchronous)
 {
-    const uint8_t bytes[] = {(uint8_t)member_status->state.data, member_status->is_leader_copy,
-                             member_status->has_safety_copy};
-    if (member_status->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
-        (is_synchronous ? state_file_store_now : state_file_store)(member_status->file,
+    const uint8_t bytes[] = {(uint8_t)keeper->state.data, keeper->is_leader_copy,
+                             keeper->has_safety_copy};
+    if (keeper->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
+        (is_synchronous ? state_file_store_now : state_file_store)(keeper->file,
                                                                    slice_of(bytes, sizeof(bytes)));
     }
 }
@@ -101,7 +125,7 @@ void member_status_mark_leader_copy(struct server *server)
 /* If a crash loses this record, the member makes a second copy. */
 void member_status_on_safety_copy(struct server *server)
 {
-    if (comparison_get_status(server) == COMPARISON_DATA_DIFFERS) {
+    if (member_state_differs(server->member_status->state)) {
         server->member_status->has_safety_copy = true;
         store_verdict(server->member_status, false);
     }
@@ -121,10 +145,9 @@ void member_status_on_install(struct server *server)
 
 /* ---- exits ----------------------------------------------------------------------------------- */
 
-static enum side_file mark_file_of(const struct member_status *member_status)
+static enum side_file mark_file_of(const struct status_keeper *keeper)
 {
-    return member_status->state.phase == PHASE_DIVERGED ? SIDE_FILE_DIVERGED
-                                                        : SIDE_FILE_ROLLED_BACK;
+    return keeper->state.phase == PHASE_DIVERGED ? SIDE_FILE_DIVERGED : SIDE_FILE_ROLLED_BACK;
 }
 
 /* With `binds_to_wal`, the mark also identifies the WAL, to which nothing may be appended afterwards. */
@@ -148,28 +171,28 @@ static void write_mark(const struct server *server, bool binds_to_wal)
  * snapshot that would replace its data. A superseded member exits at once, without a mark. */
 static void begin_exit(struct server *server, const char *detail)
 {
-    struct member_status *member_status = server->member_status;
+    struct status_keeper *keeper = server->member_status;
     ASSERT(detail != NULL);
-    if (member_status->state.phase == PHASE_SUPERSEDED) {
+    if (keeper->state.phase == PHASE_SUPERSEDED) {
         fatal("%s", detail);
     }
-    errf(&member_status->detail, ERR_OK, "%s", detail);
+    errf(&keeper->detail, ERR_OK, "%s", detail);
     write_mark(server, false);
-    member_status->exit_at =
-        loop_now(server->loop) + (member_status->state.phase == PHASE_DIVERGED ? REPORT_NS : 0);
+    keeper->exit_at =
+        loop_now(server->loop) + (keeper->state.phase == PHASE_DIVERGED ? REPORT_NS : 0);
 }
 
 /* Exits once the WAL is idle and the mark is bound to it, or without the binding after DRAIN_NS. */
 static void continue_exit(struct server *server)
 {
-    struct member_status *member_status = server->member_status;
+    struct status_keeper *keeper = server->member_status;
     struct errbuf why;
     if (node_is_idle(server->node)) {
         write_mark(server, true);
-    } else if (loop_now(server->loop) < member_status->exit_at + DRAIN_NS) {
+    } else if (loop_now(server->loop) < keeper->exit_at + DRAIN_NS) {
         return;
     }
-    rollback_explain(server->config, mark_file_of(member_status), member_status->detail.text, &why);
+    rollback_explain(server->config, mark_file_of(keeper), keeper->detail.text, &why);
     fatal("%s", why.text);
 }
 
@@ -189,30 +212,34 @@ static void update_candidacy(const struct server *server)
 /* Sets the state and its permissions. Returns the permissions that the member has lost. */
 static unsigned set_state(struct server *server, struct member_state state)
 {
-    struct member_status *member_status = server->member_status;
-    unsigned before = member_status->permissions;
-    member_status->state = state;
-    member_status->permissions = member_state_permits(state, server->config->inconsistency_action);
+    struct status_keeper *keeper = server->member_status;
+    unsigned before = keeper->permissions;
+    keeper->state = state;
+    keeper->permissions = member_state_permits(state, server->config->inconsistency_action);
     update_candidacy(server);
-    return before & ~member_status->permissions;
+    return before & ~keeper->permissions;
 }
 
 bool member_status_report(struct server *server, enum evidence evidence, const char *detail)
 {
-    struct member_status *member_status = server->member_status;
-    struct member_state from = member_status->state;
+    struct status_keeper *keeper = server->member_status;
+    struct member_state from = keeper->state;
     struct member_state to = member_state_next(from, evidence);
-    bool confirms_copy = member_status->is_leader_copy && evidence == EVIDENCE_LIKE_MAJORITY;
+    bool confirms_copy = keeper->is_leader_copy && evidence == EVIDENCE_LIKE_MAJORITY;
     if (to.phase == from.phase && to.data == from.data && to.service == from.service &&
         !confirms_copy) {
         return false;
     }
     bool was_fenced = server_is_fenced(server);
     unsigned lost = set_state(server, to);
+    /* Silence is no evidence: the service level comes from timeouts, and can only hold or redirect clients. */
+    ASSERT(to.service == from.service || (lost & ~(unsigned)(MAY_PROPOSE | MAY_SERVE)) == 0);
+    /* A verdict on the data costs the cluster no failure tolerance. */
+    ASSERT(to.data == from.data || (lost & (MAY_RUN | MAY_VOTE | MAY_CAMPAIGN)) == 0);
     if (to.data != from.data || confirms_copy) {
-        member_status->is_leader_copy = member_status->is_leader_copy && !confirms_copy;
-        member_status->has_safety_copy = member_status->has_safety_copy && to.data != DATA_SOUND;
-        store_verdict(member_status, was_fenced || server_is_fenced(server));
+        keeper->is_leader_copy = keeper->is_leader_copy && !confirms_copy;
+        keeper->has_safety_copy = keeper->has_safety_copy && to.data != DATA_SOUND;
+        store_verdict(keeper, was_fenced || server_is_fenced(server));
     }
     if (to.data != from.data) {
         log_verdict(server);
@@ -225,8 +252,8 @@ bool member_status_report(struct server *server, enum evidence evidence, const c
         refusals_sweep(server);
         server__interrupt(server, REQUEST_ON_FENCE, NULL);
         server__stop_sources(server);
-        member_status->is_newly_fenced = true;
-        member_status->is_notification_due = true;
+        keeper->is_newly_fenced = true;
+        keeper->is_notification_due = true;
     }
     server__kick(server);
     return true;
@@ -237,7 +264,7 @@ void member_status_notify(struct server *server)
     server->member_status->is_notification_due = true;
 }
 
-/* ---- messages -------------------------------------------------------------------------------- */
+/* ---- messages and reads ---------------------------------------------------------------------- */
 
 bool member_status_admits(struct server *server, const struct raft_message *message,
                           const struct peer_extensions *extensions)
@@ -261,6 +288,12 @@ struct peer_extensions member_status_extensions(struct server *server,
     return extensions;
 }
 
+bool member_status_holds_reads(struct server *server)
+{
+    comparison_before_reads(server);
+    return !member_status_may(server, MAY_USE_READ_INDEX);
+}
+
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
 void member_status_set_origin(struct server *server, struct member_status_origin origin)
@@ -268,20 +301,20 @@ void member_status_set_origin(struct server *server, struct member_status_origin
     server->member_status->origin = origin;
 }
 
-bool member_status_began_forced(const struct server *server)
+void member_status_set_vitals(struct server *server, unsigned (*findings)(const struct server *))
 {
-    return server->member_status->origin.is_forced;
+    server->member_status->vitals_findings = findings;
 }
 
 /* Ends PHASE_REPLAYING once the applied membership is current, and then reports whether this member has been
  * removed. */
 static void end_replay_if_done(struct server *server)
 {
-    const struct member_status *member_status = server->member_status;
+    const struct status_keeper *keeper = server->member_status;
     const struct machine *machine = server->machine;
-    if (member_status->state.phase == PHASE_REPLAYING &&
-        (machine->applied >= member_status->origin.membership_at || PLANTED(replay_talks))) {
-        bool is_marked = member_status->origin.lost_index != 0;
+    if (keeper->state.phase == PHASE_REPLAYING &&
+        (machine->applied >= keeper->origin.membership_at || PLANTED(replay_talks))) {
+        bool is_marked = keeper->origin.lost_index != 0;
         (void)member_status_report(server, is_marked ? EVIDENCE_MARK : EVIDENCE_REPLAYED, NULL);
         if (member_set_is_removed(machine->members, machine->member_id) &&
             member_set_find(machine->members, machine->member_id) == NULL) {
@@ -292,12 +325,12 @@ static void end_replay_if_done(struct server *server)
 
 static void member_status_turn(struct server *server)
 {
-    struct member_status *member_status = server->member_status;
+    struct status_keeper *keeper = server->member_status;
     end_replay_if_done(server);
-    if (member_status->is_notification_due && member_status->on_service != NULL) {
-        member_status->on_service(member_status->on_service_ctx, member_status->is_newly_fenced);
-        member_status->is_notification_due = false;
-        member_status->is_newly_fenced = false;
+    if (keeper->is_notification_due && keeper->on_service != NULL) {
+        keeper->on_service(keeper->on_service_ctx, keeper->is_newly_fenced);
+        keeper->is_notification_due = false;
+        keeper->is_newly_fenced = false;
     }
 }
 
@@ -312,26 +345,26 @@ static void member_status_tick(struct server *server)
 
 static void member_status_open(struct server *server)
 {
-    server->member_status = BACKGROUND_NEW(server, struct member_status);
+    server->member_status = BACKGROUND_NEW(server, struct status_keeper);
 }
 
 static void member_status_load(struct server *server)
 {
-    struct member_status *member_status = server->member_status;
+    struct status_keeper *keeper = server->member_status;
     struct member_state state = {0};
     struct buf stored = {0};
-    member_status->outvoted_metric =
+    keeper->outvoted_metric =
         metrics_gauge(server->options.metrics, "etcdc_server_data_inconsistent",
                       "1 if this member's data differs from that of the majority of voters.", "");
-    member_status->file = server__open_state_file(server, SIDE_FILE_MEMBER_STATUS, &stored);
+    keeper->file = server__open_state_file(server, SIDE_FILE_MEMBER_STATUS, &stored);
     /* The file has one byte each for the verdict, `is_leader_copy` and, optionally, `has_safety_copy`. */
     if (stored.len >= 2 && stored.data[0] <= DATA_OUTVOTED) {
         state.data = (enum data_verdict)stored.data[0];
-        member_status->is_leader_copy = stored.data[1] != 0;
-        member_status->has_safety_copy = stored.len >= 3 && stored.data[2] != 0;
-    } else if (stored.len > 0 || state_file_was_unreadable(member_status->file)) {
+        keeper->is_leader_copy = stored.data[1] != 0;
+        keeper->has_safety_copy = stored.len >= 3 && stored.data[2] != 0;
+    } else if (stored.len > 0 || state_file_was_unreadable(keeper->file)) {
         state = member_state_next(state, EVIDENCE_VERDICT_LOST);
-        member_status->is_leader_copy = true; /* The database may be a copy. */
+        keeper->is_leader_copy = true; /* The database may be a copy. */
     }
     buf_fini(&stored);
     (void)set_state(server, state);
@@ -339,7 +372,7 @@ static void member_status_load(struct server *server)
 
 static void member_status_start(struct server *server)
 {
-    if (member_status_began_forced(server) || server->member_status->origin.is_restored) {
+    if (server->member_status->origin.is_forced || server->member_status->origin.is_restored) {
         (void)member_status_report(server, EVIDENCE_NEW_DATA, NULL);
     }
     if (server->member_status->state.data != DATA_SOUND) {

@@ -2,9 +2,11 @@
 #ifndef SERVER_MEMBER_STATUS_PRIV_H
 #define SERVER_MEMBER_STATUS_PRIV_H
 
-#include "server/member_status/member_status.h"
+#include "server/member_status/comparison.h"
+#include "server/member_status/hooks.h"
 
-struct member_status {
+/* What lasts of `struct member_status`, and the state of the detectors. */
+struct status_keeper {
     /* Only member_status.c writes the fields in this group. */
     struct member_status_origin origin;
     struct member_state state;
@@ -14,6 +16,7 @@ struct member_status {
     bool has_safety_copy;    /* safety_copy.c has kept a copy since the data was last consistent. */
     struct state_file *file; /* It stores `state.data`, `is_leader_copy` and `has_safety_copy`. */
     struct metric *outvoted_metric;
+    unsigned (*vitals_findings)(const struct server *server);
     struct errbuf detail; /* of the evidence that ends the process */
     mono_ns exit_at;      /* 0: no exit is due. */
     void (*on_service)(void *ctx, bool is_newly_fenced);
@@ -66,6 +69,7 @@ void progress_read(struct server *server, const struct raft_message *message,
                    const struct peer_extensions *extensions);
 void progress_write(struct server *server, const struct raft_message *message,
                     struct peer_extensions *extensions);
+bool progress_is_catching_up(const struct server *server);
 /* electorate.c: returns true if a quorum, with this member, has just had no contact with a leader. */
 bool electorate_is_leaderless(const struct server *server);
 /* refusals.c: call it when the state has changed. */
@@ -77,5 +81,12 @@ void comparison_write(struct server *server, const struct raft_message *message,
 void comparison_read(struct server *server, const struct raft_message *message,
                      const struct peer_extensions *extensions);
 void comparison_on_install(struct server *server);
+/* Call it before linearizable reads, which need the latest session and sample. */
+void comparison_before_reads(struct server *server);
+/* Each returns a set of `enum finding`. The first has all; the others are cheaper, and have only that of their name. */
+unsigned comparison_findings(const struct server *server);
+unsigned comparison_find_doubtful_history(const struct server *server);
+unsigned comparison_find_unverified(const struct server *server);
+member_id comparison_differing_upstream(const struct server *server);
 
 #endif

@@ -129,18 +129,14 @@ static bool hears(const struct server *server, raft_id id, uint64_t ticks)
     return heard >= quorum_size(voters);
 }
 
-bool progress_hears_quorum(const struct server *server)
-{
-    return hears(server, RAFT_NONE, 2);
-}
-
-/* Advances the wait for contact, like advance_wait() does for the others. */
+/* Advances the wait for contact, like advance_wait() does for the others. A leader has contact if a quorum has
+ * responded since the previous tick. */
 static void advance_contact_wait(struct server *server, bool is_tick)
 {
     struct member_progress *state = server->member_status->progress;
     struct wait *wait = &state->contact;
-    bool has_contact = server->is_leader ? progress_hears_quorum(server)
-                                         : state->has_message && !state->is_unheard;
+    bool has_contact =
+        server->is_leader ? hears(server, RAFT_NONE, 2) : state->has_message && !state->is_unheard;
     if (!has_contact) {
         wait->age += is_tick;
     } else if (is_tick || is_delayed(server, wait)) {

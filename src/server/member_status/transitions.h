@@ -4,6 +4,9 @@
  * A member is in one phase of its life, its data has one verdict, and its service has one level. A piece of evidence
  * changes at most one of the three, and the member may do what all of them permit.
  *
+ * Evidence is an event, whose effect lasts until other evidence. A finding is a condition that can end with nothing
+ * but time or an applied entry, so it is never stored: its detector evaluates it whenever the status is needed.
+ *
  * Threads: any; the functions hold no state. */
 #ifndef SERVER_MEMBER_STATUS_TRANSITIONS_H
 #define SERVER_MEMBER_STATUS_TRANSITIONS_H
@@ -65,6 +68,28 @@ enum evidence {
     EVIDENCE_COUNT,
 };
 
+enum finding : unsigned {
+    /* Findings of comparison.c. */
+    FINDING_DISPUTE = 1 << 0,      /* Hashes differ, and none has a majority. */
+    FINDING_OTHER_DIGEST = 1 << 1, /* Its digest differs from the leader's. */
+    /* Its history may not be the leader's: the digests differ, or are not compared yet. */
+    FINDING_DOUBTFUL_HISTORY = 1 << 2,
+    /* Its data awaits a first comparison, as after a restore or a migration, and the leader can make one. */
+    FINDING_UNVERIFIED = 1 << 3,
+    FINDING_IN_CHECK = 1 << 4, /* A state check covers the applied entries, or it leads. */
+    /* Findings of vitals.c. */
+    FINDING_UNPUBLISHED = 1 << 5,
+    FINDING_NO_CONTACT = 1 << 6,
+    FINDING_NO_COMMITS = 1 << 7,
+    FINDING_NO_APPLIES = 1 << 8,
+    FINDING_DISK_FULL = 1 << 9,
+    FINDING_LEFT_BEHIND =
+        1 << 10, /* The cluster continues without it, because its disk was full. */
+    FINDING_QUORUM_FULL = 1 << 11,
+    FINDING_WAL_STALLED = 1 << 12,
+    FINDING_DATABASE_STALLED = 1 << 13,
+};
+
 enum permission {
     MAY_RUN = 1 << 0,      /* It applies entries. Without this, it exits. */
     MAY_VOTE = 1 << 1,     /* It dials its peers, and exchanges Raft messages with them. */
@@ -76,6 +101,11 @@ enum permission {
     MAY_RESYNC = 1 << 6,  /* It replaces its database with the leader's. */
     MAY_PROPOSE = 1 << 7, /* Without this, new writes wait here, where they can still be refused. */
     MAY_SERVE = 1 << 8,   /* Without this, it sends clients to other members. */
+    MAY_INSTALL = 1 << 9, /* It installs a Raft snapshot. Without this, it exits instead. */
+    /* Findings can withdraw the next two. */
+    MAY_USE_READ_INDEX = 1 << 10, /* Without this, linearizable reads wait. */
+    MAY_OVERWRITE =
+        1 << 11, /* Without this, safety_copy.c keeps its data from the others' entries. */
 };
 
 /* Zero is the state at the start of a process. */
@@ -85,8 +115,52 @@ struct member_state {
     enum service_level service;
 };
 
+/* How far the comparison of this member's data with the others' has come. */
+enum comparison_status {
+    COMPARISON_NOT_NEEDED, /* The data is trusted, or the leader runs upstream etcd and cannot compare it. */
+    /* The next three states describe unverified data, as after a restore or a migration. */
+    COMPARISON_NOT_STARTED,  /* No check covers the applied entries yet. */
+    COMPARISON_RUNNING,      /* A check covers them, or this member leads. */
+    COMPARISON_NO_MAJORITY,  /* Members differ, and no hash has a majority. */
+    COMPARISON_DATA_DIFFERS, /* The data differs from the majority's, or else from the leader's. */
+};
+
+/* Where this member's data comes from. It is ORIGIN_RESTORE after a restore, and ORIGIN_UNKNOWN after another start
+ * without a term history, such as a migration, until the member has applied a new entry of a leader. */
+enum data_origin { ORIGIN_CLUSTER, ORIGIN_RESTORE, ORIGIN_UNKNOWN };
+
+/* All that is known of a member at one moment. Its strings are static, and nullptr if there is nothing to report. */
+struct member_status {
+    /* The detectors supply the fields of this group. */
+    struct member_state state;
+    unsigned findings; /* a set of `enum finding` */
+    enum data_origin origin;
+    bool began_forced; /* No election had followed a forced new cluster when the process started. */
+    bool followed_conflicting_leader; /* That leader's history conflicts with this member's. */
+    bool
+        is_catching_up; /* Since its start, it has neither caught up with a leader nor found that there is none. */
+    uint64_t differing_upstream; /* an upstream member that has other keys, or 0 */
+    const char *refusal;         /* why it sends clients to other members */
+
+    /* member_status_conclude() derives the rest. */
+    enum comparison_status comparison;
+    const char *inconsistency;
+    bool suspects_difference; /* Its data is known or suspected to differ from the leader's. */
+    /* The probes, Status, the failure tolerance and the metrics all report this health. */
+    const char *progress_fault; /* why it has no leader, or entries are not committed and applied */
+    const char *service_fault;  /* why it accepts no clients */
+    const char *
+        storage_fault; /* why its disks accept no writes, so that it does not count toward the quorum */
+    const char *fault; /* the one of the three that is closest to the cause */
+};
+
 struct member_state member_state_next(struct member_state state, enum evidence evidence);
+/* Returns true if a comparison has found that the data differs from the majority's or the leader's. */
+bool member_state_differs(struct member_state state);
 /* Returns a set of `enum permission`. */
 unsigned member_state_permits(struct member_state state, enum config_inconsistency action);
+/* Returns the set of `enum permission` that a member with these findings lacks in any state. */
+unsigned member_findings_deny(unsigned findings, enum config_inconsistency action);
+void member_status_conclude(struct member_status *status, enum config_inconsistency action);
 
 #endif

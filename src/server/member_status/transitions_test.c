@@ -67,6 +67,7 @@ static void check_permissions(struct member_state state, enum config_inconsisten
 {
     bool is_trusted = state.data == DATA_SOUND || action == CONFIG_INCONSISTENCY_REPORT;
     bool is_replaceable = state.data == DATA_OUTVOTED && action == CONFIG_INCONSISTENCY_RESYNC;
+    bool differs = strchr("do", verdicts[state.data]) != NULL;
     const struct {
         unsigned permission;
         const char *phases;
@@ -80,6 +81,9 @@ static void check_permissions(struct member_state state, enum config_inconsisten
         {MAY_PROPOSE, is_trusted && state.service == SERVICE_NORMAL ? "PMA" : ""},
         {MAY_SERVE, is_trusted && strchr("nd", levels[state.service]) != NULL ? "PMA" : ""},
         {MAY_RESYNC, is_replaceable ? "A" : ""},
+        {MAY_INSTALL, differs && action == CONFIG_INCONSISTENCY_FENCE ? "" : phases},
+        {MAY_USE_READ_INDEX, phases},
+        {MAY_OVERWRITE, differs ? "" : phases},
     };
     unsigned wanted = 0;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -94,5 +98,20 @@ TEST(transitions, the_permissions_of_every_state)
         check_permissions(state_at(at), CONFIG_INCONSISTENCY_REPORT);
         check_permissions(state_at(at), CONFIG_INCONSISTENCY_FENCE);
         check_permissions(state_at(at), CONFIG_INCONSISTENCY_RESYNC);
+    }
+}
+
+/* safety_copy.c tests the permission, and reads the field only without it. */
+TEST(transitions, a_member_may_overwrite_its_data_exactly_if_no_comparison_is_needed)
+{
+    for (unsigned at = 0; at < STATES; at++) {
+        for (unsigned findings = 0; findings < 2 * FINDING_IN_CHECK; findings++) {
+            struct member_status status = {.state = state_at(at), .findings = findings};
+            member_status_conclude(&status, CONFIG_INCONSISTENCY_REPORT);
+            unsigned permissions = member_state_permits(status.state, CONFIG_INCONSISTENCY_REPORT) &
+                                   ~member_findings_deny(findings, CONFIG_INCONSISTENCY_REPORT);
+            assert_int_equal((permissions & MAY_OVERWRITE) != 0,
+                             status.comparison == COMPARISON_NOT_NEEDED);
+        }
     }
 }

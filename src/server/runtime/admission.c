@@ -186,7 +186,7 @@ const struct request_hooks server__request_hooks = {
     .change_members = server__change_members,
     .consume_read_index = consume_read_index,
     .rejects_read_index = divergence_rejects_read_index,
-    .holds_reads = comparison_holds_reads,
+    .holds_reads = member_status_holds_reads,
     .run_read = server__run_read,
 };
 
@@ -206,7 +206,7 @@ bool server_is_current(const struct server *server)
      * too, unless a full disk keeps it behind. */
     return server__is_published(server) && !machine_is_alone(machine) &&
            machine->applied >= raft.hard_state.commit &&
-           (!progress_is_catching_up(server) || server_is_left_behind(server));
+           (!member_status_get(server).is_catching_up || server_is_left_behind(server));
 }
 
 const char *server_startup_obstacle(struct server *server)

@@ -4,6 +4,7 @@
 #include "base/text/json_writer.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
+#include "server/background/health/vitals.h"
 #include "server/background/integrity/integrity.h"
 #include "server/background/leases/leases.h"
 #include "server/background/members/members.h"
@@ -12,7 +13,6 @@
 #include "server/background/space/space.h"
 #include "server/background/timekeeper.h"
 #include "server/background/v2/v2.h"
-#include "server/verdict.h"
 
 #include <stdio.h>
 
@@ -160,22 +160,22 @@ static void run_status(struct server *server, struct server_request *request)
         out->errors[out->n_errors++] =
             arena_printf(arena, "%s", status_row(STATUS_NO_LEADER)->text);
     }
+    const struct member_status status = member_status_get(server);
     /* A missing leader and the fence have their own errors. */
-    const char *fault = raft.lead == RAFT_NONE || server_is_fenced(server)
-                            ? server_verdict(server).storage
-                            : server_fault(server);
+    const char *fault =
+        raft.lead == RAFT_NONE || server_is_fenced(server) ? status.storage_fault : status.fault;
     if (server__runs_as_replica(server) && /* which raises no alarm */
         (server_space_is_low(server) || !server_space_fits_quota(server, 1))) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", status_row(STATUS_NO_SPACE)->text);
     } else if (fault != NULL) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", fault);
     }
-    if (comparison_error(server) != NULL) {
-        out->errors[out->n_errors++] = arena_printf(arena, "%s", comparison_error(server));
-    } else if (upstream_check_differing(server) != RAFT_NONE) {
+    if (status.inconsistency != NULL) {
+        out->errors[out->n_errors++] = arena_printf(arena, "%s", status.inconsistency);
+    } else if (status.differing_upstream != RAFT_NONE) {
         out->errors[out->n_errors++] = arena_printf(
             arena, "data inconsistency detected: this member differs from the upstream member %llx",
-            (unsigned long long)upstream_check_differing(server));
+            (unsigned long long)status.differing_upstream);
     }
     for (size_t i = 0; i < alarms; i++) {
         out->errors[out->n_errors++] = alarm_text(arena, alarms_at(server->machine->alarms, i));
@@ -267,7 +267,7 @@ void server__run_read(struct server *server, struct server_request *request)
     }
     if (status != STATUS_OK) {
         server__finish(server, request, status);
-    } else if (verdict_admits_read(server, request)) {
+    } else if (vitals_admit_read(server, request)) {
         reads[request->kind](server, request);
     }
 }

@@ -10,6 +10,7 @@
 #include "server/background/root_user.h"
 #include "server/background/snapshots/snapshots.h"
 #include "server/background/space/space.h"
+#include "server/member_status/comparison.h"
 
 /* ---- turns ---------------------------------------------------------------------------------- */
 

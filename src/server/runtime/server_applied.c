@@ -73,7 +73,7 @@ static void respond(struct server *server, struct server_request *request,
 {
     if (request->kind == REQUEST_MEMBER_REMOVE && done->status == STATUS_OK &&
         request->changed_member == server->machine->member_id &&
-        member_status_state(server).phase == PHASE_REMOVED) {
+        member_status_get(server).state.phase == PHASE_REMOVED) {
         return; /* finish_removal_requests() in leaving.c responds. */
     }
     if (request->kind != REQUEST_DOWNGRADE_SET) { /* whose reply was set when it was proposed */

@@ -15,6 +15,7 @@
 #include "server/background/integrity/hash_collector.h"
 #include "server/background/integrity/integrity.h"
 #include "server/background/releases/releases.h"
+#include "server/member_status/comparison.h"
 
 #include "rpc.pb-c.h"
 
@@ -104,7 +105,7 @@ static void on_difference(struct checker *checker, const struct hash_round *roun
         raise_alarms(server, tally, SIZE_MAX);
         break;
     case CONSEQUENCE_STATE_CHECK:
-        if (!tally->is_own_in_majority && comparison_error(server) == NULL) {
+        if (!tally->is_own_in_majority && member_status_get(server).inconsistency == NULL) {
             request_state_check(checker, round);
         }
         break;

@@ -29,8 +29,6 @@ void checker_on_install(struct checker *checker);
 
 /* Call it when applying an entry has failed with `status`. */
 void upstream_check_on_refusal(struct server *server, enum request_kind kind, enum status status);
-/* Returns an upstream member whose keys are known to differ from this member's, or RAFT_NONE. */
-raft_id upstream_check_differing(const struct server *server);
 
 /* ---- keeping data that differs from the others': safety_copy.c -------------------------------- */
 

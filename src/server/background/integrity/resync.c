@@ -17,6 +17,7 @@
 #include "server/background/integrity/integrity.h"
 #include "server/background/members/members.h"
 #include "server/background/snapshots/snapshots.h"
+#include "server/member_status/comparison.h"
 
 /* Committed entries accumulate in memory while applying pauses, so an attempt is abandoned after this long.
  * Each timeout doubles the limit, so that a large database on a slow link arrives in the end. */
@@ -27,8 +28,6 @@
 #define RETRY_MAX_NS (300 * NS_PER_SEC)
 /* The minimum interval between two transfers to one member, in which it can report that the first has arrived. */
 #define RESEND_NS (2 * NS_PER_SEC)
-
-enum resync_step { RESYNC_IDLE, RESYNC_WAITING, RESYNC_READING, RESYNC_READ, RESYNC_INSTALLING };
 
 struct resync {
     struct server *server;
@@ -75,7 +74,7 @@ static void send_database(struct resync *resync, member_id id)
 static void set_step(struct resync *resync, enum resync_step step)
 {
     resync->step = step;
-    comparison_set_resyncing(resync->server, step != RESYNC_IDLE, step == RESYNC_WAITING);
+    comparison_set_resync_step(resync->server, step);
 }
 
 bool resync_pauses_apply(const struct server *server)
@@ -182,6 +181,7 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
                !server->is_stopping && !server__is_installing(server)) {
         resync->snapshot = raft_snapshot_ref(snapshot);
         snapshot_install_begin(&resync->install, server, snapshot);
+        ASSERT(resync->install.suspects_difference || !member_status_may(server, MAY_RESYNC));
         set_step(resync, RESYNC_READING);
         resync->job = (struct job){.run = resync_read_run, .done = resync_read_done};
         server->working++;
@@ -202,6 +202,9 @@ static bool may_install(const struct resync *resync)
 static void continue_install(struct resync *resync)
 {
     struct server *server = resync->server;
+    /* Outvoted data is kept before it is replaced. */
+    ASSERT(resync->install.kept_path != NULL || !resync->install.suspects_difference ||
+           PLANTED(replaced_not_kept));
     set_step(resync, RESYNC_INSTALLING);
     enum err err = snapshot_install_step(&resync->install, server);
     if (err == ERR_AGAIN) {

@@ -23,7 +23,7 @@
  *   unconfirmed   COPY_WRITE has written that transaction to member/snap/db.unconfirmed
  *   kept          COPY_KEEP has renamed that file; or else COPY_DELETE has removed it
  *
- * What happens depends on `enum comparison_status` (member_status.h):
+ * What happens depends on `enum comparison_status` (server/member_status/transitions.h):
  *
  *   status         transaction is pinned       file is written             entries that wait for the file
  *   NOT_NEEDED     no                          no                          none
@@ -40,6 +40,7 @@
 #include "server/background/integrity/integrity.h"
 #include "server/background/releases/releases.h"
 #include "server/background/snapshots/snapshots.h"
+#include "server/member_status/comparison.h"
 #include "state/entry_form.h"
 
 #define RETRY_NS (10 * NS_PER_SEC)
@@ -74,6 +75,13 @@ static enum config_inconsistency action_of(const struct server *server)
     return server->config->inconsistency_action;
 }
 
+/* Each entry and each iteration of the loop asks, and a member nearly always has the permission. */
+static enum comparison_status comparison_of(const struct server *server)
+{
+    return member_status_may(server, MAY_OVERWRITE) ? COMPARISON_NOT_NEEDED
+                                                    : member_status_get(server).comparison;
+}
+
 static bool lacks_copy(const struct safety_copy *copy)
 {
     return !copy->has_file && !member_status_has_safety_copy(copy->server);
@@ -92,7 +100,7 @@ static bool may_be_foreign(const struct server *server, enum comparison_status s
 {
     return entry->index > backend_consistent_index(server->machine->backend) &&
            (status == COMPARISON_DATA_DIFFERS || !machine_is_alone(server->machine) ||
-            member_status_began_forced(server));
+            member_status_get(server).began_forced);
 }
 
 /* Returns true if the entry must wait until the file is written (rules 1 and 2). While the hashes are computed, a
@@ -131,7 +139,7 @@ static bool waits_for_pin(const struct safety_copy *copy, enum comparison_status
 bool safety_copy_delays(const struct server *server, const struct raft_entry *entry)
 {
     const struct safety_copy *copy = server->tasks->safety_copy;
-    enum comparison_status status = comparison_get_status(server);
+    enum comparison_status status = comparison_of(server);
     return status != COMPARISON_NOT_NEEDED && lacks_copy(copy) &&
            may_be_foreign(server, status, entry) &&
            (waits_for_copy(copy, status, entry) || waits_for_pin(copy, status, entry));
@@ -203,7 +211,7 @@ static const struct raft_entry *waiting_entry(const struct server *server)
 static void on_write_failed(struct safety_copy *copy)
 {
     struct server *server = copy->server;
-    enum comparison_status status = comparison_get_status(server);
+    enum comparison_status status = comparison_of(server);
     bool is_uncompared =
         (status == COMPARISON_NOT_STARTED || status == COMPARISON_RUNNING) && !copy->must_keep;
     if (is_uncompared || copy->retry_at != 0) {
@@ -261,6 +269,9 @@ static void safety_copy_done(struct job *job)
 static void begin_step(struct safety_copy *copy, enum copy_step step)
 {
     struct server *server = copy->server;
+    /* Only data that has turned out to be the cluster's loses its copy. */
+    ASSERT(step != COPY_DELETE || member_status_may(server, MAY_OVERWRITE));
+    ASSERT(step != COPY_WRITE || copy->pinned_tx != NULL);
     if (step == COPY_WRITE) {
         LOG_INFO(&server->log, "copying this member's data, which may differ from the others'");
     }
@@ -287,7 +298,7 @@ void safety_copy_on_install(struct server *server)
 static void safety_copy_turn(struct server *server)
 {
     struct safety_copy *copy = server->tasks->safety_copy;
-    enum comparison_status status = comparison_get_status(server);
+    enum comparison_status status = comparison_of(server);
     copy->must_keep |= status == COMPARISON_DATA_DIFFERS;
     if (copy->step != COPY_IDLE || server->is_stopping) {
         return;
@@ -330,8 +341,8 @@ static void safety_copy_load(struct server *server)
 static void safety_copy_start(struct server *server)
 {
     struct safety_copy *copy = server->tasks->safety_copy;
-    copy->must_keep = member_status_began_forced(server) ||
-                      comparison_get_status(server) == COMPARISON_NOT_NEEDED;
+    copy->must_keep =
+        member_status_get(server).began_forced || comparison_of(server) == COMPARISON_NOT_NEEDED;
 }
 
 static bool safety_copy_is_stopped(struct server *server)

@@ -8,6 +8,7 @@
 
 #include "server/background/integrity/hash_collector.h"
 #include "server/background/integrity/integrity.h"
+#include "server/member_status/comparison.h"
 
 /* Upstream applies no write while it hashes, and reads its whole database. So the pause between two rounds grows
  * with the database, unless --corrupt-check-time sets it. Without that flag, a database above ROUTINE_BYTES_MAX is
@@ -29,12 +30,6 @@ struct upstream_check {
     unsigned mismatches; /* with that member since it last agreed */
 };
 
-raft_id upstream_check_differing(const struct server *server)
-{
-    const struct upstream_check *check = server->tasks->upstream_check;
-    return check->mismatches >= ROUNDS_TO_REPORT ? check->member : RAFT_NONE;
-}
-
 static void clear_mismatches(struct upstream_check *check)
 {
     if (check->mismatches >= ROUNDS_TO_REPORT) {
@@ -42,14 +37,14 @@ static void clear_mismatches(struct upstream_check *check)
                  log_hex("remote-peer-id", check->member));
     }
     check->mismatches = 0;
-    comparison_set_upstream_differs(check->server, false);
+    comparison_set_differing_upstream(check->server, RAFT_NONE);
 }
 
 static void count_mismatch(struct upstream_check *check, const struct hash_round *round)
 {
     ASSERT(hash_rule_of(round->trigger)->consequence == CONSEQUENCE_REPORT);
     if (++check->mismatches == ROUNDS_TO_REPORT) {
-        comparison_set_upstream_differs(check->server, true);
+        comparison_set_differing_upstream(check->server, check->member);
         LOG_ERROR(
             &check->server->log,
             "data inconsistency detected: this member differs from an upstream member; compare "

@@ -106,7 +106,8 @@ static void begin_leaving(struct server *server)
 static void turn_late(struct server *server)
 {
     struct leaving *leaving = server->tasks->leaving;
-    if (member_status_state(server).phase != PHASE_REMOVED || server->is_stopping) {
+    if (member_status_may(server, MAY_CAMPAIGN) || server->is_stopping ||
+        member_status_get(server).state.phase != PHASE_REMOVED) {
         return;
     }
     if (!leaving->has_begun) {

@@ -15,7 +15,7 @@
 #include "base/text/json_writer.h"
 #include "codec/json/json.h"
 #include "server/background/members/members.h"
-#include "server/verdict.h"
+#include "server/member_status/comparison.h"
 
 #include <inttypes.h>
 
@@ -73,7 +73,7 @@ static struct member_view *find_view(const struct links *links, member_id id)
 static void make_own_report(const struct server *server, struct link_report *out)
 {
     out->dialed.count = out->accepted.count = 0;
-    out->has_disk_fault = server_verdict(server).storage != NULL;
+    out->has_disk_fault = member_status_get(server).storage_fault != NULL;
     for (size_t i = 0; i < server->connected.count; i++) {
         raft_id id = server->connected.ids[i];
         struct peer_streams streams = peers_streams(server->peers, id);
@@ -301,7 +301,7 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
     uint64_t voters = server->machine->conf_state.voters.count;
     uint64_t size = MAX(server->config->cluster_size, voters);
     /* A cluster that commits nothing tolerates no failure, although no voter appears to lag. */
-    bool is_stuck = server_verdict(server).progress != NULL;
+    bool is_stuck = member_status_get(server).progress_fault != NULL;
     *out = (struct server_tolerance){
         .failures = is_stuck ? 0 : tolerance_with(server, 0),
         .failures_max = (uint32_t)(size - quorum_size(size)),

@@ -69,6 +69,7 @@ void snapshot_install_begin(struct snapshot_install *install, struct server *ser
 {
     ASSERT(install->snapshot == NULL);
     ASSERT(snapshot->index > 0);
+    const struct member_status status = member_status_get(server);
     *install = (struct snapshot_install){
         .snapshot = snapshot,
         .hash_seed = env_random_u64(server->options.env),
@@ -77,13 +78,12 @@ void snapshot_install_begin(struct snapshot_install *install, struct server *ser
                   .conf_state = snapshot->conf_state},
         .old_backend = server->machine->backend,
         .old_tx = backend_snapshot_begin(server->machine->backend),
-        .suspects_difference =
-            comparison_suspects_difference(server) || forks_followed_conflicting_leader(server),
-        .has_unverified_origin = forks_data_origin(server) != ORIGIN_CLUSTER ||
-                                 comparison_get_status(server) != COMPARISON_NOT_NEEDED,
-        .refuses_if_diverged = (forks_data_origin(server) == ORIGIN_RESTORE ||
-                                member_status_state(server).data == DATA_UNVERIFIED) &&
-                               server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
+        .suspects_difference = status.suspects_difference || status.followed_conflicting_leader,
+        .has_unverified_origin =
+            status.origin != ORIGIN_CLUSTER || status.comparison != COMPARISON_NOT_NEEDED,
+        .refuses_if_diverged =
+            (status.origin == ORIGIN_RESTORE || status.state.data == DATA_UNVERIFIED) &&
+            server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
         .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
     };
 }
@@ -287,10 +287,7 @@ void server__schedule_snapshot_save(void *ctx, const struct raft_snapshot *snaps
 {
     struct server *server = ctx;
     struct installer *installer = server->tasks->installer;
-    /* The data is known to differ from the majority's (outvoted) or from the leader's (dissenting). */
-    enum data_verdict data = member_status_state(server).data;
-    if ((data == DATA_OUTVOTED || data == DATA_DISSENTING) &&
-        server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE) {
+    if (!member_status_may(server, MAY_INSTALL)) {
         delete_received_database(server, snapshot->index);
         exit_refusing_snapshot();
     }

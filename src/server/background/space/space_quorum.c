@@ -17,6 +17,7 @@
 #include "server/background/members/members.h"
 #include "server/background/snapshots/snapshots.h"
 #include "server/background/space/space.h"
+#include "server/member_status/comparison.h"
 
 /* A new leader has the reports of all responsive members after this many heartbeats. */
 #define REPORT_TICKS 2

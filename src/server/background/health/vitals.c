@@ -1,4 +1,4 @@
-/* Computes this member's health (`struct verdict` in server/verdict.h): whether it makes progress, serves clients and
+/* Supplies the findings on this member's health (server/member_status/transitions.h): whether it makes progress and
  * stores entries. Also makes the requests of health checks wait until the log is seen to advance.
  *
  * Upstream's reads wait for the member's disk, and its alarm list is a write, so those requests serve as health checks.
@@ -6,7 +6,7 @@
  * progress advance, and an empty alarm list (`etcdctl endpoint health`) until a new entry is committed and durable.
  *
  * A wait is a fault only if nothing completes during it, so disks that are merely slow fail no check. */
-#include "server/verdict.h"
+#include "server/background/health/vitals.h"
 
 #include "server/background/space/space.h"
 #include "server/background/tasks.h"
@@ -71,39 +71,6 @@ static bool is_stuck(const struct server *server, const struct progress_tracker 
     return tracker->is_behind && loop_now(server->loop) - tracker->since >= stall_limit_ns(server);
 }
 
-/* ---- the verdict ----------------------------------------------------------------------------- */
-
-static const char *progress_fault(const struct server *server)
-{
-    const struct vitals *vitals = server->tasks->vitals;
-    if (server_lacks_leader(server) || is_stuck(server, &vitals->contact)) {
-        return "this member has no contact with a leader and its quorum";
-    }
-    if (space_of_quorum(server) != SPACE_OK) {
-        return "this member's cluster has no quorum with disk space";
-    }
-    if (is_stuck(server, &vitals->committed)) {
-        return "this member's cluster commits no entries";
-    }
-    return is_stuck(server, &vitals->applied) ? "this member applies no entries" : NULL;
-}
-
-/* With --client-failover=false, a member that cannot serve has no server_unavailable_reason(). */
-static const char *service_fault(const struct server *server)
-{
-    const char *refusal = server_unavailable_reason(server);
-    if (refusal != NULL) {
-        return refusal;
-    }
-    if (server_is_fenced(server)) {
-        return "this member's data is inconsistent";
-    }
-    if (server_is_left_behind(server) || is_stuck(server, &server->tasks->vitals->applied)) {
-        return "this member is behind the cluster";
-    }
-    return server->has_published ? NULL : "this member has not joined its cluster since its start";
-}
-
 static bool is_commit_stalled(const struct server *server)
 {
     uint64_t bytes = 0;
@@ -113,33 +80,21 @@ static bool is_commit_stalled(const struct server *server)
            now > began + bytes * COMMIT_NS_PER_BYTE;
 }
 
-static const char *storage_fault(const struct server *server)
+static unsigned vitals_findings(const struct server *server)
 {
-    if (server_space_level(server) != SPACE_OK || space_lacks_for_snapshot(server)) {
-        return server_is_left_behind(server)
-                   ? "this member is behind the cluster for lack of disk space"
-                   : "this member's disk is full";
-    }
-    if (server_log_hangs_ns(server) >= stall_limit_ns(server)) {
-        return "this member's WAL disk is stalled";
-    }
-    return is_commit_stalled(server) ? "this member's database disk is stalled" : NULL;
-}
-
-struct verdict server_verdict(const struct server *server)
-{
-    return (struct verdict){.progress = progress_fault(server),
-                            .service = service_fault(server),
-                            .storage = storage_fault(server)};
-}
-
-const char *server_fault(const struct server *server)
-{
-    struct verdict verdict = server_verdict(server);
-    if (verdict.storage != NULL) {
-        return verdict.storage;
-    }
-    return verdict.service != NULL ? verdict.service : verdict.progress;
+    const struct vitals *vitals = server->tasks->vitals;
+    bool lacks_contact = server_lacks_leader(server) || is_stuck(server, &vitals->contact);
+    bool is_full = server_space_level(server) != SPACE_OK || space_lacks_for_snapshot(server);
+    unsigned findings = server->has_published ? 0 : FINDING_UNPUBLISHED;
+    findings |= lacks_contact ? FINDING_NO_CONTACT : 0;
+    findings |= is_stuck(server, &vitals->committed) ? FINDING_NO_COMMITS : 0;
+    findings |= is_stuck(server, &vitals->applied) ? FINDING_NO_APPLIES : 0;
+    findings |= is_full ? FINDING_DISK_FULL : 0;
+    findings |= server_is_left_behind(server) ? FINDING_LEFT_BEHIND : 0;
+    findings |= space_of_quorum(server) != SPACE_OK ? FINDING_QUORUM_FULL : 0;
+    findings |= server_log_hangs_ns(server) >= stall_limit_ns(server) ? FINDING_WAL_STALLED : 0;
+    findings |= is_commit_stalled(server) ? FINDING_DATABASE_STALLED : 0;
+    return findings;
 }
 
 /* ---- health checks --------------------------------------------------------------------------- */
@@ -185,7 +140,7 @@ static bool has_advanced_since(const struct vitals *vitals, mono_ns then)
     return vitals->stored.since >= then && vitals->committed.since >= then;
 }
 
-bool verdict_admits_read(struct server *server, struct server_request *request)
+bool vitals_admit_read(struct server *server, struct server_request *request)
 {
     /* The list does not wait if there are alarms or the member is fenced: `endpoint health` fails then anyway, and
      * the operator needs the list for the repair. */
@@ -195,7 +150,7 @@ bool verdict_admits_read(struct server *server, struct server_request *request)
         return true;
     }
     update_trackers(server);
-    const char *fault = server_fault(server);
+    const char *fault = member_status_get(server).fault;
     if (fault == NULL &&
         (is_empty_list ? await_new_entry(server, request)
                        : has_advanced_since(server->tasks->vitals, request->started))) {
@@ -214,11 +169,11 @@ bool verdict_admits_read(struct server *server, struct server_request *request)
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
 /* Notifies the health watches when their result may have changed. */
-static void verdict_tick(struct server *server)
+static void vitals_tick(struct server *server)
 {
     struct vitals *vitals = server->tasks->vitals;
     update_trackers(server);
-    bool is_healthy = server_fault(server) == NULL;
+    bool is_healthy = member_status_get(server).fault == NULL;
     if (is_healthy != vitals->was_healthy || server_is_learner(server) != vitals->was_learner ||
         server_alarm_count(server) != vitals->alarm_count) {
         vitals->was_learner = server_is_learner(server);
@@ -228,21 +183,22 @@ static void verdict_tick(struct server *server)
     }
 }
 
-static void verdict_collect(void *ctx)
+static void vitals_collect(void *ctx)
 {
     const struct server *server = ctx;
     const struct vitals *vitals = server->tasks->vitals;
-    struct verdict verdict = server_verdict(server);
-    metric_set(vitals->progressing, verdict.progress == NULL);
-    metric_set(vitals->serving, verdict.service == NULL);
-    metric_set(vitals->storing, verdict.storage == NULL);
+    const struct member_status status = member_status_get(server);
+    metric_set(vitals->progressing, status.progress_fault == NULL);
+    metric_set(vitals->serving, status.service_fault == NULL);
+    metric_set(vitals->storing, status.storage_fault == NULL);
 }
 
-static void verdict_load(struct server *server)
+static void vitals_load(struct server *server)
 {
     struct metrics *metrics = server->options.metrics;
     struct vitals *vitals = BACKGROUND_NEW(server, struct vitals);
     server->tasks->vitals = vitals;
+    member_status_set_vitals(server, vitals_findings);
     vitals->progressing = metrics_gauge(metrics, "etcdc_server_progressing",
                                         "0 while this member has no leader, or entries are not "
                                         "committed or not applied, otherwise 1.",
@@ -255,7 +211,7 @@ static void verdict_load(struct server *server)
                                     "0 while a disk of this member is stalled or full, so that it "
                                     "does not count toward the quorum, otherwise 1.",
                                     "");
-    metrics_on_collect(metrics, verdict_collect, server);
+    metrics_on_collect(metrics, vitals_collect, server);
 }
 
-const struct background_task verdict_task = {.load = verdict_load, .tick = verdict_tick};
+const struct background_task vitals_task = {.load = vitals_load, .tick = vitals_tick};
