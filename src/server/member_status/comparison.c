@@ -60,9 +60,14 @@ member_id comparison_differing_upstream(const struct server *server)
     return server->member_status->comparison->differing_upstream;
 }
 
+bool comparison_may_be_unverified(const struct server *server)
+{
+    return server->member_status->comparison->needs_verification;
+}
+
 unsigned comparison_find_unverified(const struct server *server)
 {
-    bool is_unverified = server->member_status->comparison->needs_verification &&
+    bool is_unverified = comparison_may_be_unverified(server) &&
                          !member_status__is_upstream(server, raft_leader(node_raft(server->node)));
     return is_unverified ? FINDING_UNVERIFIED : 0;
 }
@@ -216,7 +221,7 @@ static void on_leader_digest(struct comparison *comparison, const struct notice 
     compare_sample(comparison);
 }
 
-void comparison_before_reads(struct server *server)
+bool comparison_before_reads(struct server *server)
 {
     struct comparison *comparison = server->member_status->comparison;
     const struct raft *raft = node_raft(server->node);
@@ -224,12 +229,13 @@ void comparison_before_reads(struct server *server)
     if (leader == server->machine->member_id ||
         server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT ||
         PLANTED(fork_serves)) {
-        return;
+        return false;
     }
     if (leader != RAFT_NONE) {
         track_session(comparison, leader, raft_current_term(raft));
     }
     compare_sample(comparison);
+    return true;
 }
 
 /* ---- state checks ---------------------------------------------------------------------------- */

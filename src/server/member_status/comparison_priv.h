@@ -62,7 +62,8 @@ struct comparison {
     struct server *server;
     uint64_t incarnation; /* random; identifies this process to its followers */
     bool is_disputed;     /* Hashes differ, and none has a majority. */
-    /* The data is restored or migrated, or its verdict is lost, and no comparison has judged it yet. */
+    /* The data is restored or migrated, or its verdict is lost, and no comparison has judged it yet. Only a start
+     * sets this. */
     bool needs_verification;
     member_id differing_upstream;
     bool wants_check;        /* This member requests a new state check. */

@@ -14,7 +14,7 @@
 /* ---- rules ----------------------------------------------------------------------------------- */
 
 enum hash_trigger : uint8_t {
-    TRIGGER_DIGEST, /* A member requests a state check of the leader, as when its digest differs. */
+    TRIGGER_DIGEST,     /* the state check, which a different digest requests */
     TRIGGER_STARTUP,    /* InitialCorruptCheck: a member restarts. */
     TRIGGER_TIMER,      /* --corrupt-check-time, on the leader */
     TRIGGER_COMPACTION, /* CompactHashCheck, on the leader */

@@ -24,20 +24,23 @@
 /* An exit waits this long for the last writes to the WAL, which the mark is bound to. */
 #define DRAIN_NS (2 * NS_PER_SEC)
 
-/* Evaluates only the finding that can withdraw the permission, because each entry and each read asks. */
-static bool is_withdrawn(const struct server *server, enum permission permission)
+/* Evaluates only the finding that can withdraw the permission. Inlining it would slow down all other permissions. */
+__attribute__((noinline)) static bool is_left_by_findings(const struct server *server,
+                                                          enum permission permission)
 {
     unsigned findings = permission == MAY_OVERWRITE ? comparison_find_unverified(server)
                                                     : comparison_find_doubtful_history(server);
-    return findings != 0 &&
-           (member_findings_deny(findings, server->config->inconsistency_action) & permission) != 0;
+    return findings == 0 ||
+           (member_findings_deny(findings, server->config->inconsistency_action) & permission) == 0;
 }
 
 bool member_status_may(const struct server *server, enum permission permission)
 {
-    return (server->member_status->permissions & permission) != 0 &&
-           ((permission & (MAY_USE_READ_INDEX | MAY_OVERWRITE)) == 0 ||
-            !is_withdrawn(server, permission));
+    const struct status_keeper *keeper = server->member_status;
+    if ((keeper->contingent & permission) == 0) {
+        return (keeper->permissions & permission) != 0;
+    }
+    return (keeper->permissions & permission) != 0 && is_left_by_findings(server, permission);
 }
 
 struct member_status member_status_get(const struct server *server)
@@ -54,7 +57,9 @@ struct member_status member_status_get(const struct server *server)
         .differing_upstream = comparison_differing_upstream(server),
         .refusal = server_unavailable_reason(server),
     };
-    member_status_conclude(&status, server->config->inconsistency_action);
+    enum config_inconsistency action = server->config->inconsistency_action;
+    ASSERT((member_findings_deny(status.findings, action) & ~keeper->contingent) == 0);
+    member_status_conclude(&status, action);
     return status;
 }
 
@@ -290,8 +295,7 @@ struct peer_extensions member_status_extensions(struct server *server,
 
 bool member_status_holds_reads(struct server *server)
 {
-    comparison_before_reads(server);
-    return !member_status_may(server, MAY_USE_READ_INDEX);
+    return comparison_before_reads(server) && !member_status_may(server, MAY_USE_READ_INDEX);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
@@ -336,6 +340,9 @@ static void member_status_turn(struct server *server)
 
 static void member_status_tick(struct server *server)
 {
+    if (!comparison_may_be_unverified(server)) {
+        server->member_status->contingent &= ~(unsigned)MAY_OVERWRITE;
+    }
     update_candidacy(server);
     if (server->member_status->exit_at != 0 &&
         loop_now(server->loop) >= server->member_status->exit_at) {
@@ -346,6 +353,7 @@ static void member_status_tick(struct server *server)
 static void member_status_open(struct server *server)
 {
     server->member_status = BACKGROUND_NEW(server, struct status_keeper);
+    server->member_status->contingent = MAY_USE_READ_INDEX | MAY_OVERWRITE;
 }
 
 static void member_status_load(struct server *server)

@@ -11,6 +11,7 @@ struct status_keeper {
     struct member_status_origin origin;
     struct member_state state;
     unsigned permissions; /* the set of `enum permission` that follows from `state` */
+    unsigned contingent;  /* the permissions that a finding can still withdraw */
     /* The database came from a leader, and no majority has confirmed it since. */
     bool is_leader_copy;
     bool has_safety_copy;    /* safety_copy.c has kept a copy since the data was last consistent. */
@@ -81,8 +82,11 @@ void comparison_write(struct server *server, const struct raft_message *message,
 void comparison_read(struct server *server, const struct raft_message *message,
                      const struct peer_extensions *extensions);
 void comparison_on_install(struct server *server);
-/* Call it before linearizable reads, which need the latest session and sample. */
-void comparison_before_reads(struct server *server);
+/* Brings the session and the sample up to date for linearizable reads. Returns false if they do not depend on that,
+ * because this member leads or only reports. */
+bool comparison_before_reads(struct server *server);
+/* Returns false once FINDING_UNVERIFIED cannot return before the next start. */
+bool comparison_may_be_unverified(const struct server *server);
 /* Each returns a set of `enum finding`. The first has all; the others are cheaper, and have only that of their name. */
 unsigned comparison_findings(const struct server *server);
 unsigned comparison_find_doubtful_history(const struct server *server);
