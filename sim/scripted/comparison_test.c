@@ -284,6 +284,21 @@ TEST(comparison, a_copied_database_says_so_across_restarts_until_a_majority_conf
     stage_close();
 }
 
+TEST(comparison, a_verdict_for_the_old_data_does_not_confirm_the_copy_that_is_being_installed)
+{
+    stage_open_follower(3, NULL);
+    uint64_t own = check(0);
+    member_status_mark_leader_copy(stage.server);
+    notice->hash = OTHER;
+    notice->verdict = own;
+    stage_heartbeat();
+    member_status_on_install(stage.server);
+    assert_true(reports(REPORT_IS_COPY));
+    (void)check(own);
+    assert_false(reports(REPORT_IS_COPY));
+    stage_close();
+}
+
 TEST(comparison, the_leaders_digest_is_adopted_also_while_an_entry_is_half_applied)
 {
     uint64_t sums[2];

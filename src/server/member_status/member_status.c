@@ -121,6 +121,7 @@ static void log_verdict(const struct server *server)
 
 void member_status_mark_leader_copy(struct server *server)
 {
+    server->member_status->awaits_leader_copy = true;
     if (!server->member_status->is_leader_copy && !PLANTED(copy_votes)) {
         server->member_status->is_leader_copy = true;
         store_verdict(server->member_status, true);
@@ -143,6 +144,7 @@ bool member_status_has_safety_copy(const struct server *server)
 
 void member_status_on_install(struct server *server)
 {
+    server->member_status->awaits_leader_copy = false;
     comparison_on_install(server);
     forks_on_install(server);
     (void)member_status_report(server, EVIDENCE_NEW_DATA, NULL);
@@ -230,7 +232,8 @@ bool member_status_report(struct server *server, enum evidence evidence, const c
     struct status_keeper *keeper = server->member_status;
     struct member_state from = keeper->state;
     struct member_state to = member_state_next(from, evidence);
-    bool confirms_copy = keeper->is_leader_copy && evidence == EVIDENCE_LIKE_MAJORITY;
+    bool confirms_copy =
+        keeper->is_leader_copy && !keeper->awaits_leader_copy && evidence == EVIDENCE_LIKE_MAJORITY;
     if (to.phase == from.phase && to.data == from.data && to.service == from.service &&
         !confirms_copy) {
         return false;
