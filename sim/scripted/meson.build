@@ -23,6 +23,7 @@ units += [['scripted', files(
   'refusals_test.c',
   'releases_test.c',
   'retries_test.c',
+  'safety_copy_test.c',
   'verdict_test.c',
   'snapshots_test.c',
   'member_status_test.c',

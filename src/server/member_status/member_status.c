@@ -52,6 +52,7 @@ struct member_status member_status_get(const struct server *server)
         .findings = comparison_findings(server) | keeper->vitals_findings(server),
         .origin = forks_data_origin(server),
         .began_forced = keeper->origin.is_forced,
+        .is_leader_copy = keeper->is_leader_copy,
         .followed_conflicting_leader = forks_followed_conflicting_leader(server),
         .is_catching_up = progress_is_catching_up(server),
         .differing_upstream = comparison_differing_upstream(server),

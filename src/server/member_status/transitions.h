@@ -83,8 +83,8 @@ enum finding : unsigned {
     FINDING_NO_COMMITS = 1 << 7,
     FINDING_NO_APPLIES = 1 << 8,
     FINDING_DISK_FULL = 1 << 9,
-    FINDING_LEFT_BEHIND =
-        1 << 10, /* The cluster continues without it, because its disk was full. */
+    /* The cluster continues without it, because its disk was full. */
+    FINDING_LEFT_BEHIND = 1 << 10,
     FINDING_QUORUM_FULL = 1 << 11,
     FINDING_WAL_STALLED = 1 << 12,
     FINDING_DATABASE_STALLED = 1 << 13,
@@ -104,8 +104,8 @@ enum permission {
     MAY_INSTALL = 1 << 9, /* It installs a Raft snapshot. Without this, it exits instead. */
     /* Findings can withdraw the next two. */
     MAY_USE_READ_INDEX = 1 << 10, /* Without this, linearizable reads wait. */
-    MAY_OVERWRITE =
-        1 << 11, /* Without this, safety_copy.c keeps its data from the others' entries. */
+    /* Without this, safety_copy.c copies its data before the others' entries change it. */
+    MAY_OVERWRITE = 1 << 11,
 };
 
 /* Zero is the state at the start of a process. */
@@ -136,9 +136,10 @@ struct member_status {
     unsigned findings; /* a set of `enum finding` */
     enum data_origin origin;
     bool began_forced; /* No election had followed a forced new cluster when the process started. */
+    bool is_leader_copy; /* Its database came from a leader, and no majority has confirmed it since. */
     bool followed_conflicting_leader; /* That leader's history conflicts with this member's. */
-    bool
-        is_catching_up; /* Since its start, it has neither caught up with a leader nor found that there is none. */
+    /* Since its start, it has neither caught up with a leader nor found that there is none. */
+    bool is_catching_up;
     uint64_t differing_upstream; /* an upstream member that has other keys, or 0 */
     const char *refusal;         /* why it sends clients to other members */
 
@@ -149,8 +150,8 @@ struct member_status {
     /* The probes, Status, the failure tolerance and the metrics all report this health. */
     const char *progress_fault; /* why it has no leader, or entries are not committed and applied */
     const char *service_fault;  /* why it accepts no clients */
-    const char *
-        storage_fault; /* why its disks accept no writes, so that it does not count toward the quorum */
+    /* why its disks accept no writes, so that it does not count toward the quorum */
+    const char *storage_fault;
     const char *fault; /* the one of the three that is closest to the cause */
 };
 

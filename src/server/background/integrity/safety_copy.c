@@ -337,12 +337,13 @@ static void safety_copy_load(struct server *server)
 }
 
 /* Sets `must_keep` unless a comparison is still to come, since only its result may delete a copy. A forced new
- * cluster has no other members to compare with. */
+ * cluster has no other members to compare with. After a snapshot, the comparison judges the leader's data instead. */
 static void safety_copy_start(struct server *server)
 {
     struct safety_copy *copy = server->tasks->safety_copy;
-    copy->must_keep =
-        member_status_get(server).began_forced || comparison_of(server) == COMPARISON_NOT_NEEDED;
+    struct member_status status = member_status_get(server);
+    copy->must_keep = status.began_forced || status.comparison == COMPARISON_NOT_NEEDED ||
+                      (copy->has_file && status.is_leader_copy);
 }
 
 static bool safety_copy_is_stopped(struct server *server)
