@@ -306,3 +306,38 @@ TEST(leases, a_new_leader_clears_the_checkpoints_if_an_upstream_member_may_have_
         stage_close();
     }
 }
+
+TEST(leases, a_slow_revocation_is_not_repeated_after_a_new_grant_of_the_id)
+{
+    stage_open_leader(3, NULL);
+    const struct lessor *lessor = stage.server->machine->lessor;
+    assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':7,'TTL':2}")), STATUS_OK);
+    stage.withholds_acks = true;
+    stage_ticks(25);
+    assert_int_equal(lessor_ending(lessor), 1);
+    const struct call *grant = stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':7,'TTL':60}"));
+    stage_ticks(10 * LEASE_RETRY_S);
+    assert_waits(grant);
+    stage.withholds_acks = false;
+    stage_ticks(2);
+    assert_ends(grant, STATUS_OK);
+    assert_true(lessor_has(lessor, 7));
+    stage_close();
+}
+
+TEST(leases, a_dropped_revocation_is_repeated)
+{
+    lease_id id = 0;
+    stage_open_leader(3, NULL);
+    struct lessor *lessor = stage.server->machine->lessor;
+    assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':7,'TTL':2}")), STATUS_OK);
+    stage_ticks(19);
+    /* The test takes the expired lease before the leader does, and proposes nothing. */
+    lessor_advance(lessor, loop_now(stage.world.loop) + 200 * NS_PER_MS);
+    assert_int_equal(lessor_expire(lessor, 1, &id, 1), 1);
+    stage_ticks(10 * LEASE_RETRY_S);
+    assert_true(lessor_has(lessor, 7));
+    stage_ticks(3);
+    assert_false(lessor_has(lessor, 7));
+    stage_close();
+}

@@ -122,6 +122,9 @@ uint64_t lessor_due(const struct lessor *lessor);
 void lessor_step(struct lessor *lessor);
 /* Makes lessor_expire() spare the leases that end after `horizon`. Initially it is UINT64_MAX. */
 void lessor_set_horizon(struct lessor *lessor, uint64_t horizon);
+/* Declares that the revokes of all leases named before `time` have been applied or dropped. lessor_expire() names no
+ * other lease again: a second revoke could follow a new grant of the ID, and end that lease. Initially it is UINT64_MAX. */
+void lessor_set_settled(struct lessor *lessor, uint64_t time);
 /* Leases that are over, by deadline, then by id: at most `max`, and as long as no more than
  * `window` leases and keys of such leases are under way (a large one goes alone). Each is named
  * once, and again after LEASE_RETRY_S if it is still there. One slice: there may be more. */

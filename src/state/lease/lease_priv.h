@@ -70,6 +70,7 @@ struct lessor {
     struct lessor_options options;
     uint64_t now;
     uint64_t horizon; /* lessor_set_horizon() */
+    uint64_t settled; /* lessor_set_settled() */
     struct parts leases;
     struct parts keys;
     struct lease strays; /* holds the keys whose lease does not exist; it is not among `leases` */

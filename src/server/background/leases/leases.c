@@ -73,6 +73,10 @@ struct lease_desk {
     bool was_ready;       /* is_ready() then */
     mono_ns paced_until;  /* no slice beyond WINDOW is proposed before this time */
 
+    /* All that this leader proposed before `served_at` has been dropped, or is in the log up to `served_index`. */
+    mono_ns served_at;
+    raft_index served_index;
+
     struct read_attempts doubt; /* whose response confirms that this member still leads */
     uint64_t round;             /* number of leadership confirmations started */
     mono_ns round_began;
@@ -247,6 +251,7 @@ static void lead(struct lease_desk *desk)
         return;
     }
     desk->term = term;
+    desk->served_index = 0;
     desk->led_at = loop_now(server->loop);
     desk->doubt.count = 0;
     lessor_demote(server->machine->lessor);
@@ -364,6 +369,23 @@ static void keep_what_is_left(struct lease_desk *desk)
     }
 }
 
+/* Reports to the lessor which revokes are no longer in flight. Only those may be repeated. */
+static void settle_revokes(struct lease_desk *desk)
+{
+    struct server *server = desk->server;
+    if (lessor_ending(server->machine->lessor) == 0 ||
+        server->machine->applied < desk->served_index) {
+        return;
+    }
+    lessor_set_settled(server->machine->lessor, desk->served_at);
+    if (node_pending(server->node) == 0) {
+        struct raft_status raft;
+        raft_status(node_raft(server->node), &raft);
+        desk->served_at = loop_now(server->loop);
+        desk->served_index = raft.last_index;
+    }
+}
+
 /* Leases that end after this time may not expire yet. */
 static mono_ns expiry_horizon(const struct lease_desk *desk)
 {
@@ -398,6 +420,7 @@ static void turn_late(struct server *server)
         is_held_up = let_run_out(desk) == 0 && lessor_ending(lessor) > 0;
         keep_what_is_left(desk);
     }
+    settle_revokes(desk);
     uint64_t due = lessor_due(lessor);
     if (is_in_doubt(desk) && due > desk->led_at) {
         due = UINT64_MAX; /* The confirmation wakes the loop. */
