@@ -151,6 +151,7 @@ void raft__become_pre_candidate(struct raft *raft)
 
 void raft__become_leader(struct raft *raft)
 {
+    ASSERT(raft->vote == raft->config.id);
     reset(raft, raft->term);
     raft->lead = raft->config.id;
     raft->leaderless_ticks = 0;
@@ -650,6 +651,8 @@ void raft_check(const struct raft *raft)
         ASSERT(raft->lead != raft->config.id);
         ASSERT(raft->lead_transferee == RAFT_NONE);
     }
+    ASSERT(!raft->is_lead_lost || raft->state == RAFT_FOLLOWER);
+    ASSERT(!raft->is_polling || raft->is_lead_lost);
     if (raft->state == RAFT_CANDIDATE) {
         ASSERT(raft->vote == raft->config.id);
         ASSERT(raft->lead == RAFT_NONE);

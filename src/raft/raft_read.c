@@ -70,6 +70,8 @@ void raft__read_state_add(struct raft *raft, raft_index index, struct slice cont
 
 static void answer(struct raft *raft, const struct raft_read_request *request)
 {
+    ASSERT(raft->state == RAFT_LEADER);
+    ASSERT(request->index <= raft->log.committed);
     struct slice context = slice_of(request->context, request->context_len);
     if (request->from == RAFT_NONE || request->from == raft->config.id) {
         raft__read_state_add(raft, request->index, context);

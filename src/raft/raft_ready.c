@@ -286,6 +286,8 @@ static void hand_out_committed(struct raft *raft, struct raft_ready *out)
     if (!raftlog_next_committed(log, allow_unstable, &lo, &hi)) {
         return;
     }
+    ASSERT(allow_unstable || hi <= log->offset);
+    ASSERT(log->unsynced_first == 0 || hi <= log->unsynced_first || PLANTED(change_ahead));
     uint64_t room = log->applying_bytes_max - log->applying_bytes;
     out->committed_count = raftlog_fit(log, lo, hi, room);
     copy_entries(log, lo, out->committed_count, &out->committed, &out->committed_cap);

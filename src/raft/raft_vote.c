@@ -130,6 +130,7 @@ void raft__handle_poll_resp(struct raft *raft, const struct raft_message *m)
     if (!raft->is_polling || m->reject || m->term != raft->term + 1) {
         return;
     }
+    ASSERT(raft->is_lead_lost);
     tracker_record_vote(&raft->tracker, m->from, true);
     if (tracker_tally(&raft->tracker, &granted, &rejected) == QUORUM_WON && may_campaign(raft)) {
         TRACE(raft, RAFT_INFO,
@@ -229,6 +230,7 @@ void raft__handle_vote(struct raft *raft, const struct raft_message *m)
     if (is_pre_vote) {
         yield_to(raft, m);
     } else {
+        ASSERT(raft->vote == RAFT_NONE || raft->vote == m->from);
         raft->election_elapsed = 0;
         raft->vote = m->from;
     }

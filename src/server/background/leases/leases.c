@@ -113,6 +113,7 @@ static int64_t ttl_min_s(const struct config *config)
 
 static void propose(struct lease_desk *desk, enum request_kind kind, const void *message)
 {
+    ASSERT(desk->server->is_leader);
     struct raft_payload *payload = server__encode_own(desk->server, kind, message);
     if (PLANTED(zombie_revoke)) {
         node_propose(desk->server->node, payload, false);
@@ -213,6 +214,7 @@ bool lease_desk_read_index(struct server *server, struct slice context)
     if (!read_attempts_match(&desk->doubt, context)) {
         return false;
     }
+    ASSERT(desk->confirmed_round < desk->round);
     desk->doubt.count = 0;
     desk->confirmed_round = desk->round;
     desk->led_at = desk->round_began;
