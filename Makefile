@@ -76,7 +76,7 @@ asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .DEFAULT_GOAL := debug
 .PHONY: help help-all debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs upstream-versions \
-        e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack fuzz-cover bench bench-figures bench-compare bench-growth \
+        e2e e2e-asan e2e-tsan models soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack fuzz-cover bench bench-figures bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-large bench-replicas bench-fairness bench-features bench-instructions cover cover-build clean deps deps-test deb static e2e-static dist image artifacts
 
 FIRST_TARGETS := run cluster release install test unit e2e test-full sim fmt clean help-all
@@ -262,6 +262,10 @@ e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another 
 	@$(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
 	@ETCDC_FORCE_OFFLOAD=restless $(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
 	@$(if $(T),true,ETCDC_SANITIZED=$(CURDIR)/build/tsan $(RUN_TESTS) tsan client_sequences)
+
+models: deps ## check the Promela models with Spin; T=leases for one, ETCDC_LONG=1 for larger bounds
+	@tools/setup models
+	@/usr/bin/python3 test/e2e/project/models_test.py $(T)
 
 soak: deps-test release ## real clusters with random features and faults (root): new seeds for TIME=20m, or SEED=7; P=walk for another profile
 	@/usr/bin/python3 test/e2e/soak/soak.py $(SEED) $(P:%=--profile=%) --only='$(ONLY)' --time=$(TIME) $(STEPS:%=--steps=%) --with='$(WITH)' --jobs=$(JOBS)
