@@ -28,7 +28,8 @@ void turn_until(struct world *world, const bool *done)
 void turn_some(struct world *world, uint64_t ms)
 {
     mono_ns limit = env_now_mono(world->env) + ms * NS_PER_MS;
-    while (env_now_mono(world->env) < limit) {
+    /* On a busy host the time can pass within one turn, and an exchange over loopback takes several. */
+    for (unsigned turns = 0; turns < 100 || env_now_mono(world->env) < limit; turns++) {
         loop_turn(world->loop, false);
     }
 }
