@@ -19,7 +19,7 @@
 #include "base/log.h"
 #include "client/endpoint.h"
 #include "client/recovery.h"
-#include "codec/proto/grpc.h"
+#include "codec/proto/status.h"
 #include "env/loop.h"
 #include "net/tls/tls.h"
 
@@ -91,9 +91,10 @@ void client_free(struct client **client);
 
 /* How a call ended; borrowed until done() returns. */
 struct client_result {
-    uint32_t status;             /* an enum grpc_status, or what else the server sent */
-    const char *message;         /* the server's or the transport's own words */
-    const char *error;           /* as clientv3 shows it: "etcdserver: key not found",
+    uint32_t status;     /* an enum grpc_status, or what else the server sent */
+    enum status type;    /* status_of_text() of the message: decide by this, not by a text */
+    const char *message; /* the server's or the transport's own words */
+    const char *error;   /* as clientv3 shows it: "etcdserver: key not found",
                           * "context deadline exceeded", "rpc error: code = … desc = …"; "" if OK */
     enum client_failure failure; /* of a call that has failed, or of any stream */
     bool
@@ -174,9 +175,6 @@ const char *client_connection_error(const struct client *client);
 
 /* ---- texts of errors ---------------------------------------------------------------------- */
 
-/* The message of a rejection by a limit of etcd.c begins with this. The request has had no effect. */
-#define CLIENT_LIMIT_ERROR "etcdserver: limit exceeded: "
-
 /* Whether clientv3 knows this text as an error of etcd's, and so shows it bare. */
 bool client_error_is_etcd(const char *message);
 /* Returns true for a rejection by a rate limit above zero, which passes with time. */
@@ -185,5 +183,9 @@ bool client_error_is_throttle(const char *message);
 void client_error_format(uint32_t status, const char *message, struct buf *out);
 /* The status of an error text in either of those forms, or GRPC_UNKNOWN. Never GRPC_OK. */
 uint32_t client_error_status(const char *text);
+/* Returns the result's status, or the original one if upstream's proxy has replaced it with GRPC_UNKNOWN. */
+enum grpc_status client_result_code(const struct client_result *result);
+/* Returns true if the error proves that the request has changed nothing. */
+bool client_result_is_rejection(const struct client_result *result);
 
 #endif

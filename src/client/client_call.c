@@ -80,6 +80,7 @@ static void call_end(struct client_call *call, uint32_t status, const char *mess
                                    .error = "",
                                    .has_stray_attempt = call->has_stray_attempt};
     if (status != GRPC_OK) {
+        result.type = status_of_text(message);
         result.failure = client_failure_of(client, status, message, call->had_token);
         client__error_text(status, message, is_past_deadline(client, call), &error);
         result.error = buf_cstr(&error);

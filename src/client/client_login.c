@@ -55,8 +55,10 @@ static void login_reply(struct client_call *call, const struct client_result *re
         buf_append_str(&client->token, response->token);
         login_end(client, &ok);
     } else {
-        struct client_result bad = {
-            .status = GRPC_INTERNAL, .message = why.text, .error = why.text};
+        struct client_result bad = {.status = GRPC_INTERNAL,
+                                    .type = STATUS_OWN_TEXT,
+                                    .message = why.text,
+                                    .error = why.text};
         login_end(client, &bad);
     }
     arena_fini(&arena);

@@ -43,7 +43,8 @@ static void tell(struct client_rpc *rpc, const struct client_result *result, str
                                          "rpc error: code = Internal desc = grpc: failed to "
                                          "unmarshal the received message: %s",
                                          why.text);
-        struct client_result bad = {.status = GRPC_INTERNAL, .message = why.text, .error = error};
+        struct client_result bad = {
+            .status = GRPC_INTERNAL, .type = STATUS_OWN_TEXT, .message = why.text, .error = error};
         rpc->done(rpc->ctx, &bad, NULL);
     }
     arena_reset(arena);

@@ -53,6 +53,7 @@ static void stream_end(struct client_stream *stream, uint32_t status, const char
     }
     detach(stream);
     struct client_result result = {.status = status,
+                                   .type = status_of_text(buf_cstr(&kept)),
                                    .failure = failure,
                                    .message = buf_cstr(&kept),
                                    .error = buf_cstr(&error)};

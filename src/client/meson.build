@@ -27,7 +27,7 @@ client_lib = static_library('client', files(
 client_dep = declare_dependency(link_with: client_lib, dependencies: [net_dep, codec_dep, env_dep])
 
 units += [
-  ['client', files('client_test.c', 'endpoint_test.c'), client_dep],
+  ['client', files('client_test.c', 'endpoint_test.c', 'error_test.c'), client_dep],
   ['retry', files('retry_test.c'), client_dep],
   ['client_stream', files('client_stream_test.c'), client_dep],
   ['conn_error', files('conn_error_test.c'), client_dep],

@@ -93,8 +93,8 @@ void range_pager_advance_by(struct range_pager *pager, const Etcdserverpb__Range
 
 bool range_pager_shrink(struct range_pager *pager, uint32_t status, const char *error)
 {
-    /* A smaller page does not help against a rate limit or a quota (CLIENT_LIMIT_ERROR). */
-    if (status != GRPC_RESOURCE_EXHAUSTED || strstr(error, CLIENT_LIMIT_ERROR) != NULL ||
+    /* A smaller page does not help against a rate limit or a quota. */
+    if (status != GRPC_RESOURCE_EXHAUSTED || status_of_text(error) == STATUS_LIMIT_EXCEEDED ||
         pager->limit == 1) {
         return false;
     }

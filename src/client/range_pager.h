@@ -28,9 +28,6 @@
  * cheaper than many small ones. */
 #define RANGE_PAGER_KEYS_MAX 10000
 
-/* This is the error of a page whose revision no longer exists. */
-#define RANGE_PAGER_COMPACTED "etcdserver: mvcc: required revision has been compacted"
-
 struct range_pager {
     /* The owner may set these before the first request. */
     bool keys_only;

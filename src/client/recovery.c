@@ -70,8 +70,8 @@ enum client_failure client_failure_of(const struct client *client, uint32_t stat
     case GRPC_UNAVAILABLE:
         return CLIENT_FAILURE_OUTAGE;
     case GRPC_RESOURCE_EXHAUSTED:
-        return strstr(message, "larger than max") != NULL ? CLIENT_FAILURE_DEFINITE
-                                                          : CLIENT_FAILURE_REJECTION;
+        return status_is_grpc_limit(status_of_text(message)) ? CLIENT_FAILURE_DEFINITE
+                                                             : CLIENT_FAILURE_REJECTION;
     case GRPC_DATA_LOSS:
         return CLIENT_FAILURE_REJECTION;
     case GRPC_UNKNOWN:

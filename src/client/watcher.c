@@ -646,8 +646,7 @@ static void on_move_check(void *ctx, const struct client_result *result, void *)
 {
     struct client_watcher *watcher = ctx;
     watcher->move_check = NULL;
-    bool would_end = result->status == GRPC_UNAUTHENTICATED ||
-                     strstr(result->message, "has been compacted") != NULL;
+    bool would_end = result->status == GRPC_UNAUTHENTICATED || result->type == STATUS_COMPACTED;
     if (!would_end && client_stream_is_open(&watcher->stream)) {
         resume_later(watcher);
     }

@@ -164,6 +164,13 @@ static const struct status_row rows[STATUS_COUNT] = {
               "etcdserver: the permission was added, but upstream members keep the previous one "
               "for this range; revoke the range, and grant it again"),
     [STATUS_OWN_TEXT] = OTHER(GRPC_UNKNOWN, "etcdserver: failed"),
+    [STATUS_QUOTA_EXCEEDED] = OTHER(GRPC_RESOURCE_EXHAUSTED, "etcdserver: quota exceeded"),
+    [STATUS_GRPC_RECEIVE_LIMIT] =
+        OTHER(GRPC_RESOURCE_EXHAUSTED, "grpc: received message larger than max"),
+    [STATUS_GRPC_SERVER_SEND_LIMIT] =
+        OTHER(GRPC_RESOURCE_EXHAUSTED, "grpc: trying to send message larger than max"),
+    [STATUS_GRPC_CLIENT_SEND_LIMIT] =
+        OTHER(GRPC_RESOURCE_EXHAUSTED, "trying to send message larger than max"),
 };
 
 const struct status_row *status_row(enum status status)
@@ -180,4 +187,28 @@ enum grpc_status status_known_code(const char *text)
         }
     }
     return GRPC_OK;
+}
+
+enum status status_of_text(const char *text)
+{
+    static const char separator[] = " desc = ";
+    while (slice_starts(slice_str(text), SLICE("rpc error: code = ")) &&
+           strstr(text, separator) != nullptr) {
+        text = strstr(text, separator) + strlen(separator);
+    }
+    struct slice message = slice_str(text);
+    enum status found = STATUS_OK;
+    for (size_t i = 0; i < STATUS_COUNT; i++) {
+        struct slice row = slice_str(rows[i].text);
+        if (slice_starts(message, row) && row.len > strlen(rows[found].text)) {
+            found = (enum status)i;
+        }
+    }
+    return found == STATUS_OK && message.len > 0 ? STATUS_OWN_TEXT : found;
+}
+
+bool status_is_grpc_limit(enum status status)
+{
+    return status == STATUS_GRPC_RECEIVE_LIMIT || status == STATUS_GRPC_SERVER_SEND_LIMIT ||
+           status == STATUS_GRPC_CLIENT_SEND_LIMIT;
 }

@@ -96,6 +96,11 @@ enum status {
     STATUS_PERMISSION_KEPT,   /* The grant was applied, but an older permission allows more. */
     STATUS_NEEDS_CERTIFICATE, /* --client-cert-optional, while authentication is disabled */
     STATUS_OWN_TEXT,          /* the request carries its own message: a file system error */
+    /* No request ends with the following statuses. They identify messages that continue with details. */
+    STATUS_QUOTA_EXCEEDED,
+    STATUS_GRPC_RECEIVE_LIMIT,
+    STATUS_GRPC_SERVER_SEND_LIMIT,
+    STATUS_GRPC_CLIENT_SEND_LIMIT,
     STATUS_COUNT,
 };
 
@@ -109,6 +114,12 @@ struct status_row {
 const struct status_row *status_row(enum status status);
 /* Returns the code under which clientv3 3.6 knows the text, or GRPC_OK. It shows other texts with their code. */
 enum grpc_status status_known_code(const char *text);
+/* Identifies an error that a client has received, by the longest message that its text begins with. gRPC codes are
+ * too coarse for that, and upstream's proxy replaces them. Wrappers such as "rpc error: code = Unknown desc = " are
+ * skipped. Returns STATUS_OK for an empty text, and STATUS_OWN_TEXT for an unknown one. */
+enum status status_of_text(const char *text);
+/* Returns true if gRPC has rejected a request or a response for its size, at either end. */
+bool status_is_grpc_limit(enum status status);
 
 static inline const char *status_text(enum status status)
 {

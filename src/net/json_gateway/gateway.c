@@ -42,6 +42,10 @@ static void error_json(const struct gateway_host *host, enum grpc_status status,
     }
     json_put_i64(&json, "code", status);
     json_put_str(&json, "message", text);
+    const char *type = host->error_type == NULL ? NULL : host->error_type(text);
+    if (type != NULL) {
+        json_put_str(&json, "type", type);
+    }
     json_end(&json);
 }
 

@@ -27,6 +27,8 @@ struct gateway_host {
     struct admission *admission; /* counts the input of streams; may be NULL */
     /* Errors have their text twice, in "error" and in "message", as grpc-gateway v1's. */
     bool says_error_twice;
+    /* Returns the field "type" of an error, or NULL for none. May be NULL. */
+    const char *(*error_type)(const char *text);
     bool has_cert_users; /* --client-cert-auth: over gRPC, a common name identifies a user. */
     /* http_reply() and http_reply_begin() with the fields that the listener owes beside these. */
     void (*reply)(void *ctx, struct http_request *request, unsigned status,

@@ -123,7 +123,7 @@ static void on_failure(struct follower *follower, const struct client_result *re
     }
     /* A rate limit is no sign of a restore, so do not report EVENT_POLL_FAILED. The proof that it forces would
      * abandon a timeline whose first snapshot is still being downloaded. */
-    if (slice_starts(slice_str(result->message), SLICE(CLIENT_LIMIT_ERROR))) {
+    if (result->type == STATUS_LIMIT_EXCEEDED) {
         backup__set_trouble(backup, TROUBLE_CLUSTER, result->message);
         return;
     }

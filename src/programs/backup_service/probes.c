@@ -46,7 +46,7 @@ static void on_read(void *ctx, const struct client_result *result, void *)
 {
     struct probes *probes = ctx;
     struct backup *backup = probes->backup;
-    bool is_compacted = strstr(result->error, "has been compacted") != NULL;
+    bool is_compacted = result->type == STATUS_COMPACTED;
     probes->read = NULL;
     /* Abandon the search after an error or a reconnect. The next poll starts it again, and follower.c reports a
      * failing cluster. */

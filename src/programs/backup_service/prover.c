@@ -94,11 +94,6 @@ static bool check_response(struct prover *prover, const struct client_result *re
     return true;
 }
 
-static bool has_error(const struct client_result *result, const char *text)
-{
-    return result->status != GRPC_OK && strstr(result->error, text) != NULL;
-}
-
 static void report_proven(struct prover *prover)
 {
     uint64_t ns = loop_now(prover->backup->loop) - prover->began;
@@ -269,7 +264,7 @@ static void on_hash(void *ctx, const struct client_result *result, void *reply)
     struct prover *prover = ctx;
     const Etcdserverpb__HashKVResponse *response = reply;
     prover->call = NULL;
-    if (result->status == GRPC_UNIMPLEMENTED || has_error(result, "has been compacted")) {
+    if (result->status == GRPC_UNIMPLEMENTED || result->type == STATUS_COMPACTED) {
         start_key_scan(prover);
     } else if (!check_response(prover, result, response == NULL ? NULL : response->header)) {
         return;
@@ -290,11 +285,11 @@ static void on_revision(void *ctx, const struct client_result *result, void *rep
     const Etcdserverpb__RangeResponse *range = reply;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     prover->call = NULL;
-    if (has_error(result, "has been compacted")) {
+    if (result->type == STATUS_COMPACTED) {
         backup__signal(backup, EVENT_CHANGES_LOST);
         return;
     }
-    bool is_future = has_error(result, "future revision");
+    bool is_future = result->type == STATUS_FUTURE_REVISION;
     if (!is_future && !check_response(prover, result, range == NULL ? NULL : range->header)) {
         return;
     }

@@ -239,10 +239,12 @@ static void call_over(struct client_call *call, const struct client_result *resu
     struct waiting_call *waiting = CONTAINER_OF(call, struct waiting_call, call);
     struct ctl_rpc *rpc = waiting->rpc;
     rpc->status = result->status;
+    rpc->type = result->type;
     rpc->error = arena_printf(rpc->arena, "%s", result->error);
     if (result->status == GRPC_OK && !decode(rpc->arena, method_get(rpc->method)->spec.response,
                                              reply, &rpc->reply, &rpc->error)) {
         rpc->status = GRPC_INTERNAL;
+        rpc->type = STATUS_OWN_TEXT;
     }
     waiting->is_over = true;
 }
@@ -291,6 +293,7 @@ static bool extend_deadline(struct ctl *ctl, struct client *client, struct ctl_r
     }
     rpc->reply = NULL;
     rpc->status = status.status;
+    rpc->type = status.type;
     rpc->error = status.error;
     return status.status != GRPC_DEADLINE_EXCEEDED;
 }

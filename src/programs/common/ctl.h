@@ -119,6 +119,7 @@ struct ctl_rpc {
     /* Out. */
     void *reply;         /* in the arena; NULL on failure */
     uint32_t status;     /* an enum grpc_status */
+    enum status type;    /* after a failed ctl__call(): as in struct client_result */
     const char *error;   /* as clientv3 shows it; in the arena */
     bool is_login_error; /* ctl__ask() could not log in, and did not make the call */
 };

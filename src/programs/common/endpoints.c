@@ -88,7 +88,7 @@ int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
     if (status == GRPC_OK) {
         rpc->deadline = ctl__deadline(ctl);
         ctl__call(ctl, client, rpc);
-    } else if (is_member_failure(status) || strstr(error, "not supported for learner") != NULL) {
+    } else if (is_member_failure(status) || status_of_text(error) == STATUS_NOT_FOR_LEARNER) {
         rpc->error = error; /* the caller continues with the other endpoints */
         rpc->is_login_error = true;
     } else {

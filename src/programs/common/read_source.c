@@ -42,7 +42,7 @@ int read_source_open(struct ctl *ctl, const struct command_call *call, struct sl
 
 int read_source_fail(struct ctl *ctl, const char *error)
 {
-    if (ctl->source == NULL && strstr(error, "required revision has been compacted") != NULL) {
+    if (ctl->source == NULL && status_of_text(error) == STATUS_COMPACTED) {
         return ctl__fail(ctl, CTL_ERROR, "%s: " UNDO_BACKUP_HINT, error);
     }
     return ctl__fail_text(ctl, CTL_ERROR, slice_str(error));

@@ -4,6 +4,8 @@
  * rules.def lists the rule_*() functions, and rules.h explains the terms and helpers. */
 #include "programs/diagnosis/rules.h"
 
+#include "codec/proto/status.h"
+
 /* This many restarts are a crash loop. A rolling restart causes one, and its rollback another. */
 #define CRASH_LOOP_RESTARTS 3
 /* A member that has run for this long has left its crash loop. */
@@ -121,7 +123,7 @@ static struct health_outcome outcome_of(const struct member_sample *member, enum
         return (struct health_outcome){0};
     }
     struct health_outcome outcome = probe->tests[test];
-    if (outcome.error != NULL && strstr(outcome.error, "not supported for learner") != NULL) {
+    if (outcome.error != NULL && status_of_text(outcome.error) == STATUS_NOT_FOR_LEARNER) {
         return (struct health_outcome){0};
     }
     if (test != HEALTH_TEST_READ || outcome.has_passed || outcome.error != NULL) {

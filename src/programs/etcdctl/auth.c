@@ -35,7 +35,7 @@ static int grant_root_role(struct ctl *ctl)
     struct ctl_rpc add_rpc = {
         .method = METHOD_ROLE_ADD, .request = &add, .deadline = ctl__deadline(ctl)};
     struct ctl_rpc grant_rpc = {.method = METHOD_USER_GRANT, .request = &grant};
-    if (!ctl__call(ctl, ctl->client, &add_rpc) && !status_is(add_rpc.error, STATUS_ROLE_EXISTS)) {
+    if (!ctl__call(ctl, ctl->client, &add_rpc) && add_rpc.type != STATUS_ROLE_EXISTS) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(add_rpc.error));
     }
     return ctl__request(ctl, &grant_rpc);
@@ -60,7 +60,7 @@ static int enable_auth(const struct command_call *call)
     if (is_enabled) {
         return CTL_OK;
     }
-    if (!status_is(rpc.error, STATUS_ROOT_WITHOUT_ROLE)) {
+    if (rpc.type != STATUS_ROOT_WITHOUT_ROLE) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));
     }
     int code = grant_root_role(ctl);

@@ -93,7 +93,7 @@ static int del_run(const struct command_call *call)
     if (ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__shown(ctl, print_del(&ctl->printer, rpc.reply));
     }
-    if (strstr(rpc.error, "the range includes limits or quotas") != NULL && overlaps_rules(del)) {
+    if (rpc.type == STATUS_DELETES_RULES && overlaps_rules(del)) {
         return delete_around_rules(ctl, del);
     }
     return ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc.error));

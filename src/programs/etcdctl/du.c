@@ -153,7 +153,7 @@ static int count_current_keys(struct du *du, int64_t *revision)
         progress_show(&progress, du->total.keys, du->total.keys + pager.range.left);
     }
     progress_end(&progress);
-    if (code != CTL_OK && strstr(pager.error, "memory is short") != NULL) {
+    if (code != CTL_OK && status_of_text(pager.error) == STATUS_MEMORY_SHORT) {
         buf_append_str(&du->ctl->err,
                        "Add --history: it reads no values, so the member serves it.\n");
     }

@@ -182,8 +182,8 @@ static int get_run(const struct command_call *call)
         code = pflag_bool(call->flags, "stream") ? call_stream(ctl, &rpc, &parts)
                                                  : ctl__request(ctl, &rpc);
         /* Scripts get exactly upstream's error, so only a terminal gets the hint. */
-        if (code != CTL_OK && rpc.error != NULL && strcmp(rpc.error, RANGE_PAGER_COMPACTED) == 0 &&
-            ctl->source == NULL && progress_is_watched(ctl)) {
+        if (code != CTL_OK && rpc.type == STATUS_COMPACTED && ctl->source == NULL &&
+            progress_is_watched(ctl)) {
             buf_append_str(&ctl->err, "To read that revision, " UNDO_BACKUP_HINT ".\n");
         }
     }

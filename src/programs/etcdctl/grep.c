@@ -235,7 +235,7 @@ static void fail_with_readable_prefixes(struct grep *grep, const char *error)
 static void report_read_failure(struct grep *grep, const struct pager *pager)
 {
     flush_and_end_progress(grep);
-    if (strstr(pager->error, status_text(STATUS_PERMISSION_DENIED)) != NULL) {
+    if (status_of_text(pager->error) == STATUS_PERMISSION_DENIED) {
         fail_with_readable_prefixes(grep, pager->error);
     } else {
         (void)read_source_fail(grep->ctl, pager->error);

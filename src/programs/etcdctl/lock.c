@@ -181,7 +181,7 @@ static bool revoke(struct ctl *ctl, int64_t lease)
     struct ctl_rpc rpc = {.method = METHOD_LEASE_REVOKE,
                           .request = &request,
                           .deadline = env_now_mono(ctl->env) + GOODBYE_NS};
-    return ctl__call(ctl, ctl->client, &rpc) || status_is(rpc.error, STATUS_LEASE_NOT_FOUND);
+    return ctl__call(ctl, ctl->client, &rpc) || rpc.type == STATUS_LEASE_NOT_FOUND;
 }
 
 /* Returns the exit code: `code`, or an error when the key could not be deleted. */

@@ -72,7 +72,7 @@ static const char *role_of(const struct health *health, const struct health_memb
         return row->is_foreign ? "another cluster responds" : "another member responds";
     }
     /* An upstream learner cannot authenticate a user. */
-    if (strstr(row->error, "not supported for learner") != NULL) {
+    if (status_of_text(row->error) == STATUS_NOT_FOR_LEARNER) {
         return "learner, status unknown";
     }
     return row->probe->is_denied ? "permission denied" : "no answer";

@@ -379,7 +379,7 @@ static void warn_about_subject(struct ctl *ctl, const struct rule *rule)
                          ? "a quota covers every key that begins with its prefix"
                          : "`limit set default` limits every client");
     } else if (rule->scope == RULE_USER && !ctl__call(ctl, ctl->client, &rpc) &&
-               strstr(rpc.error, "user name not found") != NULL) {
+               rpc.type == STATUS_USER_NOT_FOUND) {
         ctl__rule_note_unknown_user(ctl, rule);
     }
 }

@@ -71,7 +71,7 @@ static bool fail_first_down_poll(struct poller *poller)
         if (endpoint != NULL && endpoint->is_down) {
             const char *why = buf_cstr(&endpoint->why);
             struct client_result result = {
-                .status = GRPC_UNAVAILABLE, .message = why, .error = why};
+                .status = GRPC_UNAVAILABLE, .type = STATUS_OWN_TEXT, .message = why, .error = why};
             poller_abort(poll);
             poll->done(poll->ctx, &result, NULL);
             return true;

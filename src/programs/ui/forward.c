@@ -47,13 +47,11 @@ static void finish_with_result(struct grpc_call *call, const struct client_resul
 {
     const char *text = result->message;
     struct buf cause = {0};
-    enum grpc_status status =
-        result->status < GRPC_STATUS_COUNT ? (enum grpc_status)result->status : GRPC_UNKNOWN;
+    enum grpc_status status = client_result_code(result);
     if (status == GRPC_DEADLINE_EXCEEDED && client_explain_timeout(ui_of(call)->client, &cause)) {
         status = GRPC_UNAVAILABLE;
         text = arena_printf(grpc_call_arena(call), UI_NO_MEMBER "%s", buf_cstr(&cause));
-    } else if (status == GRPC_RESOURCE_EXHAUSTED &&
-               strstr(text, "received message larger") != NULL) {
+    } else if (result->type == STATUS_GRPC_RECEIVE_LIMIT) {
         text = arena_printf(
             grpc_call_arena(call),
             "%s: request fewer keys, or start etcdctl with a larger --max-recv-bytes", text);

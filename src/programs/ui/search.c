@@ -220,13 +220,13 @@ static void step_done(struct job *job)
 static const char *explain_read_error(struct step *step, const struct client_result *result)
 {
     struct arena *arena = http_arena(step->request);
-    if (strcmp(result->message, RANGE_PAGER_COMPACTED) == 0) {
+    if (result->type == STATUS_COMPACTED) {
         return arena_printf(arena,
                             "revision %lld has been compacted, so the search is incomplete; "
                             "search again at the current revision",
                             (long long)step->pager.revision);
     }
-    if (result->status == GRPC_PERMISSION_DENIED) {
+    if (result->type == STATUS_PERMISSION_DENIED) {
         return "permission denied: search under a prefix that your user may read completely";
     }
     return result->message;
@@ -244,11 +244,7 @@ static void on_search_page(struct client_call *call, const struct client_result 
     } else if (range_pager_shrink(&step->pager, result->status, result->error)) {
         read_page(step);
     } else if (result->status != GRPC_OK) {
-        /* Upstream's gRPC proxy replaces the status code of etcd's errors with Unknown. */
-        uint32_t status = strcmp(result->message, RANGE_PAGER_COMPACTED) == 0 ? GRPC_OUT_OF_RANGE
-                                                                              : result->status;
-        step_finish(step, status < GRPC_STATUS_COUNT ? (enum grpc_status)status : GRPC_UNKNOWN,
-                    explain_read_error(step, result));
+        step_finish(step, client_result_code(result), explain_read_error(step, result));
     } else {
         buf_append_slice(&step->page, reply);
         step->job = (struct job){.run = step_run, .done = step_done};

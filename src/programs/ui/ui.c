@@ -198,6 +198,21 @@ static void begin_session(struct ui *ui, struct http_request *request)
     ui__reply(ui, request, 200, fields, ARRAY_LEN(fields), slice_str(body));
 }
 
+/* Names the errors of etcd that the web UI tells apart (page/api.js). */
+static const char *error_type(const char *text)
+{
+    static const char *const names[STATUS_COUNT] = {
+        [STATUS_AUTH_FAILED] = "login",         [STATUS_INVALID_AUTH_TOKEN] = "login",
+        [STATUS_NO_PASSWORD_USER] = "login",    [STATUS_USER_EMPTY] = "login",
+        [STATUS_PERMISSION_DENIED] = "denied",  [STATUS_NO_SPACE] = "no_space",
+        [STATUS_COMPACTED] = "compacted",       [STATUS_FUTURE_REVISION] = "future",
+        [STATUS_NO_LEADER] = "no_leader",       [STATUS_REQUEST_TOO_LARGE] = "too_large",
+        [STATUS_CORRUPT] = "corrupt",           [STATUS_TIMEOUT] = "timeout",
+        [STATUS_DEADLINE_EXCEEDED] = "timeout",
+    };
+    return names[status_of_text(text)];
+}
+
 /* Rejects a request: in plain text for the entry page, which a person reads, and as a gateway error otherwise. */
 static void reject_request(struct ui *ui, struct http_request *request, bool is_entry_page,
                            enum grpc_status status, const char *text)
@@ -426,6 +441,7 @@ FALLIBLE ui_new(const struct ui_options *options, struct ui **out, struct errbuf
         /* The body is JSON, in which base64 turns three bytes into four. */
         .body_max = (size_t)request_max(&options->cluster) * 2,
         .says_error_twice = true,
+        .error_type = error_type,
         .reply = ui__reply,
         .reply_begin = ui__reply_begin,
         .ctx = ui,

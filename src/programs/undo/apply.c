@@ -274,7 +274,7 @@ static void handle_error(struct undo *undo, const struct client_result *result)
     undo->outcome.is_over_quota = is_over_quota;
     /* The outcome of the write is unknown, unless the error proves that it was rejected. RESOURCE_EXHAUSTED alone is
      * no proof: upstream applies the write that fills its database. */
-    bool is_rejected = is_over_quota || strstr(result->error, CLIENT_LIMIT_ERROR) != NULL ||
+    bool is_rejected = is_over_quota || result->type == STATUS_LIMIT_EXCEEDED ||
                        result->status == GRPC_INVALID_ARGUMENT ||
                        result->status == GRPC_PERMISSION_DENIED ||
                        result->status == GRPC_UNAUTHENTICATED;

@@ -214,7 +214,7 @@ static void handle_watch_end(struct change_feed *feed, const struct client_watch
         schedule(feed, 0);
     } else if (feed->mode == MODE_PROXY_WIDE && !feed->is_in_response) {
         fall_back_to_narrow_watch(feed);
-    } else if (strstr(update->error, "received message larger than max") != NULL) {
+    } else if (status_of_text(update->error) == STATUS_GRPC_RECEIVE_LIMIT) {
         /* Upstream's proxy does not fragment responses. */
         end_feed(feed, arena_printf(
                            &feed->arena,

@@ -100,5 +100,5 @@ void cursor_next(struct cursor *cursor)
 
 bool cursor_is_compacted(const struct cursor *cursor)
 {
-    return cursor->has_failed && strstr(cursor->error.text, RANGE_PAGER_COMPACTED) != NULL;
+    return cursor->has_failed && status_of_text(cursor->error.text) == STATUS_COMPACTED;
 }

@@ -54,7 +54,8 @@ static struct access_item *add_user(struct access *access, struct slice name, ch
 static int request_allowing_not_found(struct ctl *ctl, struct ctl_rpc *rpc)
 {
     rpc->deadline = ctl__deadline(ctl);
-    return ctl__call(ctl, ctl->client, rpc) || strstr(rpc->error, " name not found") != NULL
+    return ctl__call(ctl, ctl->client, rpc) || rpc->type == STATUS_USER_NOT_FOUND ||
+                   rpc->type == STATUS_ROLE_NOT_FOUND
                ? CTL_OK
                : ctl__fail_text(ctl, CTL_ERROR, slice_str(rpc->error));
 }

@@ -139,7 +139,7 @@ static bool had_no_effect(const struct ctl_rpc *rpc)
 {
     return rpc->status == GRPC_INVALID_ARGUMENT || rpc->status == GRPC_PERMISSION_DENIED ||
            rpc->status == GRPC_UNAUTHENTICATED || import__is_too_large(rpc) ||
-           import__is_over_quota(rpc) || strstr(rpc->error, CLIENT_LIMIT_ERROR) != NULL;
+           import__is_over_quota(rpc) || rpc->type == STATUS_LIMIT_EXCEEDED;
 }
 
 /* Builds the transaction for a part of the batch, and returns what it would change. */

@@ -77,7 +77,7 @@ static void read_on_end(struct client_stream *stream, const struct client_result
         read->error = arena_printf(&read->ctl->arena, "%s", result->error);
         read->is_transient = result->status == GRPC_UNAVAILABLE;
         /* An etcd.c member that rejects reads for lack of memory still serves AuthStatus, which is linearizable too. */
-        if (read->method == METHOD_RANGE && strstr(read->error, "memory is short") != NULL) {
+        if (read->method == METHOD_RANGE && result->type == STATUS_MEMORY_SHORT) {
             read->method = METHOD_AUTH_STATUS;
             read->is_transient = true;
         }

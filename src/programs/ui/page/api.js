@@ -32,37 +32,30 @@ const REQUEST_MS = 30_000;
 /** A browser opens six connections, and the other views need some. */
 const CONCURRENT_REQUESTS = 4;
 
-/** Advice for an error, selected by a pattern of its message or by its gRPC code. The first match wins. */
-/** @type {[RegExp | number, string][]} */
-const ADVICE = [
-  [/authentication failed|invalid auth|user name is empty/i,
-    'Restart etcdctl ui with --user NAME:PASSWORD. See docs/operations/authentication.md for authentication.'],
-  // The matching messages already contain advice.
-  [/etcdctl ui|--backup|no member is available/i, ''],
-  [/read-?only/i, 'Restart etcdctl ui with --write to allow changes.'],
-  [/permission denied/i, 'The current user lacks the required permission. See docs/operations/authentication.md to grant roles.'],
-  [/space exceeded/i, 'The database quota is exceeded: compact, delete keys, then disarm the alarm. See docs/operations/disk-space.md for the steps.'],
-  [/compacted/i, 'That revision has been compacted. Choose a later revision, or open a backup with etcdctl ui --backup.'],
-  [/no leader/i, 'An election is in progress, or the member cannot reach a majority. The Cluster view shows which.'],
-  [/too large/i, 'A request is limited to --max-request-bytes, 1.5 MiB by default. See docs/reference/limits.md for all limits.'],
-  [/corrupt/i, 'Data inconsistency detected between members. See docs/reference/reliability.md for recovery.'],
-  [16, 'Restart etcdctl ui with --user NAME:PASSWORD. See docs/operations/authentication.md for authentication.'],
-  [7, 'The current user lacks the required permission. See docs/operations/authentication.md to grant roles.'],
-  [14, 'Check that the members are running and that --endpoints of etcdctl ui is correct. See docs/operations/troubleshooting.md for troubleshooting.'],
-  [4, 'The request timed out. `etcdctl endpoint health` shows which members respond. See docs/operations/troubleshooting.md for troubleshooting.'],
-];
+/** Advice by the type of an error (src/programs/ui/ui.c). The errors of `etcdctl ui` itself contain theirs. @type {Record<string, string>} */
+const ADVICE = {
+  login: 'Restart etcdctl ui with --user NAME:PASSWORD. See docs/operations/authentication.md for authentication.',
+  denied: 'The current user lacks the required permission. See docs/operations/authentication.md to grant roles.',
+  no_space: 'The database quota is exceeded: compact, delete keys, then disarm the alarm. See docs/operations/disk-space.md for the steps.',
+  compacted: 'That revision has been compacted. Choose a later revision, or open a backup with etcdctl ui --backup.',
+  no_leader: 'An election is in progress, or the member cannot reach a majority. The Cluster view shows which.',
+  too_large: 'A request is limited to --max-request-bytes, 1.5 MiB by default. See docs/reference/limits.md for all limits.',
+  corrupt: 'Data inconsistency detected between members. See docs/reference/reliability.md for recovery.',
+  timeout: 'The request timed out. `etcdctl endpoint health` shows which members respond. See docs/operations/troubleshooting.md for troubleshooting.',
+};
 
 /** A failed request. The message states the cause, and `advice` the next step. */
 export class ApiError extends Error {
   /** @param {string} message @param {number} code a gRPC status code @param {string} [advice] */
-  constructor(message, code, advice) {
+  constructor(message, code, advice = '') {
     super(message);
     this.name = 'ApiError';
     this.code = code;
     /** @type {Finding[]} the diagnosis that /ui/members adds if no member responds */
     this.findings = [];
-    this.advice = advice ??
-      ADVICE.find(([what]) => typeof what === 'number' ? what === code : what.test(message))?.[1] ?? '';
+    this.advice = advice;
+    /** Identifies an error of etcd, such as "compacted"; empty for others. */
+    this.type = '';
   }
 }
 
@@ -71,7 +64,8 @@ export function toApiError(body, status) {
   const inner = typeof body?.error === 'object' ? body.error : body;
   const message = String(inner?.message ?? inner?.error ?? `HTTP status ${status}`).replace(/^etcdserver: /, '');
   const sentence = message.charAt(0).toUpperCase() + message.slice(1) + (/[.!?]$/.test(message) ? '' : '.');
-  const apiError = new ApiError(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2));
+  const apiError = new ApiError(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2), ADVICE[inner?.type]);
+  apiError.type = inner?.type ?? '';
   apiError.findings = body?.diagnosis?.findings ?? [];
   return apiError;
 }
@@ -140,8 +134,6 @@ export function call(path, request, signal) {
 
 /** Canceled, Unknown, DeadlineExceeded, Aborted, Internal and Unavailable can follow a proposal that is committed later. */
 const INCONCLUSIVE = new Set([1, 2, 4, 10, 13, UNAVAILABLE]);
-/** Upstream's gRPC proxy reports these rejections with the code Unknown. */
-const REJECTED = /permission denied|authentication failed|lease not found|too large|too many/i;
 
 /** A write that has failed, but may have been applied. */
 export class UnknownOutcome extends ApiError {
@@ -157,7 +149,7 @@ export async function write(path, request) {
   try {
     return await call(path, request);
   } catch (error) {
-    throw error instanceof ApiError && INCONCLUSIVE.has(error.code) && !REJECTED.test(error.message) ? new UnknownOutcome(error) : error;
+    throw error instanceof ApiError && INCONCLUSIVE.has(error.code) ? new UnknownOutcome(error) : error;
   }
 }
 

@@ -48,12 +48,12 @@ export function encodeRange({ start, end }) {
 
 /** @param {unknown} error @returns {boolean} */
 export function isCompacted(error) {
-  return error instanceof ApiError && /compacted/.test(error.message);
+  return error instanceof ApiError && error.type === 'compacted';
 }
 
 /** @param {unknown} error @returns {boolean} */
 export function isFuture(error) {
-  return error instanceof ApiError && /future revision/.test(error.message);
+  return error instanceof ApiError && error.type === 'future';
 }
 
 /** @param {Bytes} key @param {number} [revision] 0 for the present @returns {Promise<Entry | null>} */

@@ -48,7 +48,7 @@ export class Watch {
     } else if (result.compact_revision || result.canceled) {
       this.compactRevision = Number(result.compact_revision ?? 0);
       const reason = this.compactRevision > 0 ? 'its revision has been compacted' : result.cancel_reason || 'no reason given';
-      this.end(new ApiError(`The server canceled the watch: ${reason}.`, UNAVAILABLE, /permission/i.test(reason) ? undefined : ''));
+      this.end(new ApiError(`The server canceled the watch: ${reason}.`, UNAVAILABLE));
     } else {
       clearTimeout(this.timer);
       this.settle();
