@@ -23,7 +23,6 @@ state_lib = static_library('state', files(
   'mvcc/mvcc_hash.c',
   'mvcc/mvcc_history.c',
   'mvcc/mvcc_retain.c',
-  'quota_forecast.c',
   'rule.c',
   'mvcc/mvcc_space.c',
   'timeline.c',

@@ -6,7 +6,6 @@ ctl_common_lib = static_library('ctl-common', files(
   'ctl_exec.c',
   'ctl_setup.c',
   'endpoints.c',
-  'guarded.c',
   'input/goscan.c',
   'input/kv_op.c',
   'input/records.c',
@@ -40,6 +39,7 @@ ctl_common_lib = static_library('ctl-common', files(
   'restore_point.c',
   'revision_times.c',
   'scratch.c',
+  'writes.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 ctl_common_needs = [cli_dep, client_dep, decode_dep, diagnosis_dep, offline_dep, undo_dep, m_dep, utf8proc_dep]

@@ -15,12 +15,12 @@
 #include "programs/common/backup_read.h"
 #include "programs/common/changes.h"
 #include "programs/common/outcome.h"
-#include "programs/common/output/progress.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
 #include "programs/common/read_source.h"
 #include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
+#include "programs/common/writes.h"
 #include "programs/etcdctl/commands.h"
 #include "programs/undo/undo.h"
 
@@ -340,15 +340,13 @@ static int make_plan(struct restore *restore)
 
 /* ---- output ----------------------------------------------------------------------------------- */
 
-static bool print_change(void *ctx, const struct undo_change *change)
+static bool print_change(void *ctx, const struct plan_change *change)
 {
     struct ctl *ctl = ctx;
-    buf_append_str(&ctl->out, change->action == UNDO_CREATE   ? "+ "
-                              : change->action == UNDO_UPDATE ? "~ "
-                                                              : "- ");
+    buf_printf(&ctl->out, "%c ", plan_action_mark(change->action));
     readable_line(change->key, SIZE_MAX, &ctl->out);
-    if (change->action != UNDO_DELETE) {
-        buf_printf(&ctl->out, "  (revision %" PRId64 "%s)", change->from_revision,
+    if (change->action != PLAN_DELETE) {
+        buf_printf(&ctl->out, "  (revision %" PRId64 "%s)", change->origin,
                    change->loses_lease ? ", without its lease" : "");
     }
     buf_append_byte(&ctl->out, '\n');
@@ -356,27 +354,26 @@ static bool print_change(void *ctx, const struct undo_change *change)
     return true;
 }
 
-static void print_counts(const struct undo_counts *counts, struct buf *out)
-{
-    buf_printf(out, "%" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted",
-               counts->created, counts->updated, counts->deleted);
-}
-
-static bool append_change_json(void *ctx, const struct undo_change *change)
+static bool append_change_json(void *ctx, const struct plan_change *change)
 {
     struct json_writer *json = ctx;
     json_open_object(json, nullptr);
-    json_put_str(json, "action", undo_action_name(change->action));
+    json_put_str(json, "action", plan_action_name(change->action));
     if (utf8_valid(change->key)) {
         json_put_text(json, "key", change->key);
     } else {
         json_put_base64(json, "key_base64", change->key);
     }
-    if (change->action != UNDO_DELETE) {
-        json_put_i64(json, "revision", change->from_revision);
+    if (change->action != PLAN_DELETE) {
+        json_put_i64(json, "revision", change->origin);
     }
     json_close(json);
     return true;
+}
+
+static const struct applier_outcome *outcome_of(const struct restore *restore)
+{
+    return applier_outcome(undo_applier(restore->undo));
 }
 
 /* Returns the keys that the plan has skipped. If applying has succeeded, it adds those whose values turned out to be
@@ -384,31 +381,23 @@ static bool append_change_json(void *ctx, const struct undo_change *change)
 static uint64_t count_skipped(const struct restore *restore)
 {
     return undo_summary(restore->undo)->skipped +
-           (undo_error(restore->undo) == NULL ? undo_outcome(restore->undo)->too_large : 0);
+           (undo_error(restore->undo) == NULL ? outcome_of(restore)->too_large : 0);
 }
 
 static void add_json_fields(struct restore *restore, bool is_dry_run)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_summary *summary = undo_summary(restore->undo);
-    const struct undo_outcome *outcome = undo_outcome(restore->undo);
-    const struct undo_counts *counts = is_dry_run ? &summary->planned : &outcome->applied;
     json_put_bool(outcome_json(ctl), "dry_run", is_dry_run);
     if (summary->revision != 0) {
         outcome_count(ctl, "revision", (uint64_t)summary->revision);
     }
-    outcome_count(ctl, "created", counts->created);
-    outcome_count(ctl, "updated", counts->updated);
-    outcome_count(ctl, "deleted", counts->deleted);
+    writes_add_counts(ctl, is_dry_run ? &summary->plan->counts : &outcome_of(restore)->applied);
     outcome_count(ctl, "unchanged", summary->unchanged);
     outcome_count(ctl, "skipped", count_skipped(restore));
-    if (undo_error(restore->undo) != NULL) {
-        outcome_count(ctl, "unknown", outcome->unknown);
-        outcome_count(ctl, "not_applied", outcome->pending);
-    }
 }
 
-static void print_summary(struct restore *restore, const struct undo_counts *counts,
+static void print_summary(struct restore *restore, const struct plan_counts *counts,
                           const char *note)
 {
     struct ctl *ctl = restore->ctl;
@@ -417,7 +406,7 @@ static void print_summary(struct restore *restore, const struct undo_counts *cou
         buf_printf(&ctl->out, "Namespace %s as of revision %" PRId64 ": ",
                    pflag_str(restore->flags, "namespace"), summary->revision);
     }
-    print_counts(counts, &ctl->out);
+    writes_print_counts(counts, &ctl->out);
     buf_printf(&ctl->out, ", %" PRIu64 " unchanged", summary->unchanged);
     if (count_skipped(restore) > 0) {
         buf_printf(&ctl->out, ", %" PRIu64 " skipped", count_skipped(restore));
@@ -428,16 +417,16 @@ static void print_summary(struct restore *restore, const struct undo_counts *cou
 static int print_plan(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
+    const struct plan *plan = undo_summary(restore->undo)->plan;
     struct errbuf why;
     enum err err;
     if (outcome_is_json(ctl)) {
         struct json_writer *json = outcome_json(ctl);
         json_open_array(json, "changes");
-        err = undo_visit(restore->undo, append_change_json, json, &why);
+        err = plan_visit(plan, append_change_json, json, &why);
         json_close(json);
-    } else if ((err = undo_visit(restore->undo, print_change, ctl, &why)) == ERR_OK) {
-        print_summary(restore, &undo_summary(restore->undo)->planned,
-                      " (dry run: nothing is written)");
+    } else if ((err = plan_visit(plan, print_change, ctl, &why)) == ERR_OK) {
+        print_summary(restore, &plan->counts, " (dry run: nothing is written)");
     }
     if (err != ERR_OK) {
         return ctl__fail(ctl, CTL_IO,
@@ -447,22 +436,12 @@ static int print_plan(struct restore *restore)
     return CTL_OK;
 }
 
-/* After a failure, prints what was applied and what was not, and how to finish. */
-static void print_partial_result(struct restore *restore)
+/* Prints how to finish after a failure. */
+static void print_how_to_finish(struct restore *restore)
 {
     struct buf *err = &restore->ctl->err;
     const struct undo_summary *summary = undo_summary(restore->undo);
-    const struct undo_outcome *outcome = undo_outcome(restore->undo);
-    uint64_t total = undo_counts_total(&summary->planned);
-    buf_append_str(err, "Applied: ");
-    print_counts(&outcome->applied, err);
-    buf_append_str(err, ".\n");
-    if (outcome->unknown > 0) {
-        buf_printf(err,
-                   "Outcome unknown: %" PRIu64 " of %" PRIu64 " changes, in one transaction.\n",
-                   outcome->unknown, total);
-    }
-    buf_printf(err, "Not applied: %" PRIu64 " of %" PRIu64 " changes.\n", outcome->pending, total);
+    const struct applier_outcome *outcome = outcome_of(restore);
     /* Running the command again would not help if only oversized values are left, or if the plan has an omission
      * that the user has not accepted. */
     if (outcome->pending + outcome->unknown == outcome->too_large ||
@@ -489,41 +468,20 @@ static void print_partial_result(struct restore *restore)
 static int apply_plan(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
-    const struct undo_outcome *outcome = undo_outcome(restore->undo);
-    uint64_t total = undo_counts_total(&undo_summary(restore->undo)->planned);
+    const struct applier_outcome *outcome = outcome_of(restore);
+    const struct plan *plan = undo_summary(restore->undo)->plan;
     bool is_single_key =
         restore->request.operation != UNDO_NAMESPACE && !restore->request.is_prefix;
-    const bool *is_interrupted = ctl__catch_interrupt(ctl);
-    struct progress progress = {.ctl = ctl, .unit = "keys"};
-    bool was_interrupted = false;
     restore->is_done = false;
     undo_apply(restore->undo, restore_on_done, restore);
-    while (!restore->is_done) {
-        loop_turn(ctl->loop, true);
-        if (*is_interrupted && !was_interrupted) {
-            was_interrupted = true;
-            undo_interrupt(restore->undo);
-        }
-        if (!is_single_key) {
-            progress_show(&progress, total - outcome->pending, total);
-        }
-    }
-    progress_end(&progress);
+    writes_wait(ctl, undo_applier(restore->undo), plan, &restore->is_done);
     print_undo_messages(restore);
-    if (undo_counts_total(&outcome->applied) + outcome->unknown > 0) {
-        outcome_begin_changes(ctl);
-    }
     if (undo_error(restore->undo) != NULL) {
         if (undo_is_refused(restore->undo) && !is_single_key) {
             ctl__offer(ctl, (const char *const[]){"accept-partial", NULL}, "--accept-partial");
         }
-        int code = ctl__fail_text(ctl, outcome->was_interrupted ? CTL_INTERRUPTED : CTL_ERROR,
-                                  slice_str(undo_error(restore->undo)));
-        if (!is_single_key) {
-            print_partial_result(restore);
-        } else if (outcome->unknown > 0) {
-            buf_append_str(&ctl->err, "The key may have been written.\n");
-        }
+        int code = writes_fail(ctl, outcome, plan, undo_error(restore->undo));
+        print_how_to_finish(restore);
         return code;
     }
     if (outcome_is_json(ctl)) {
@@ -544,7 +502,7 @@ static int approve_and_apply_plan(struct restore *restore)
     /* Only the deletions of a revert need approval. A namespace's plan deletes only the Namespace object, which it
      * then restores. */
     uint64_t deletes = restore->request.operation == UNDO_REVERT
-                           ? undo_summary(restore->undo)->planned.deleted
+                           ? undo_summary(restore->undo)->plan->counts.deleted
                            : 0;
     int code = is_dry_run ? print_plan(restore) : CTL_OK;
     code = code == CTL_OK ? check_backup_cluster_id(restore) : code;

@@ -101,7 +101,7 @@ static void respond(struct slot *slot, struct json_writer *json)
     buf_fini(json->out);
 }
 
-static void append_counts(const struct undo_counts *counts, struct json_writer *json)
+static void append_counts(const struct plan_counts *counts, struct json_writer *json)
 {
     json_put_u64(json, "create", counts->created);
     json_put_u64(json, "update", counts->updated);
@@ -115,15 +115,15 @@ struct listing {
     uint64_t count;
 };
 
-static bool list_change(void *ctx, const struct undo_change *change)
+static bool list_change(void *ctx, const struct plan_change *change)
 {
     struct listing *listing = ctx;
     struct json_writer *json = listing->json;
     json_open_object(json, nullptr);
-    json_put_str(json, "action", undo_action_name(change->action));
+    json_put_str(json, "action", plan_action_name(change->action));
     json_put_base64(json, "key", change->key);
-    json_put_quoted_i64(json, "from_revision", change->from_revision);
-    json_put_quoted_i64(json, "current_revision", change->current_revision);
+    json_put_quoted_i64(json, "from_revision", change->origin);
+    json_put_quoted_i64(json, "current_revision", change->guard);
     json_put_u64(json, "size", change->value.len);
     json_put_bool(json, "loses_lease", change->loses_lease);
     json_close(json);
@@ -135,7 +135,7 @@ static void ui_undo_on_plan(void *ctx)
 {
     struct slot *slot = ctx;
     const struct undo_summary *summary = undo_summary(slot->undo);
-    uint64_t total = undo_counts_total(&summary->planned);
+    uint64_t total = plan_counts_total(&summary->plan->counts);
     struct buf out = {0};
     struct errbuf why;
     if (undo_error(slot->undo) != NULL) {
@@ -153,12 +153,12 @@ static void ui_undo_on_plan(void *ctx)
     json_put_quoted_i64(&json, "before_last_deletion", summary->before_last_deletion);
     json_put_quoted_i64(&json, "revision", summary->revision);
     json_open_object(&json, "counts");
-    append_counts(&summary->planned, &json);
+    append_counts(&summary->plan->counts, &json);
     json_put_u64(&json, "unchanged", summary->unchanged);
     json_put_u64(&json, "skipped", summary->skipped);
     json_close(&json);
     json_open_array(&json, "changes");
-    if (undo_visit(slot->undo, list_change, &listing, &why) != ERR_OK) {
+    if (plan_visit(summary->plan, list_change, &listing, &why) != ERR_OK) {
         buf_fini(&out);
         fail_slot(slot, GRPC_INTERNAL, why.text);
         return;
@@ -398,7 +398,7 @@ static void serve_preview(struct ui_undo *undo, struct http_request *request,
 static void ui_undo_on_applied(void *ctx)
 {
     struct slot *slot = ctx;
-    const struct undo_outcome *outcome = undo_outcome(slot->undo);
+    const struct applier_outcome *outcome = applier_outcome(undo_applier(slot->undo));
     const char *error = undo_error(slot->undo);
     struct buf out = {0};
     struct json_writer json = json_begin_object(&out, JSON_ESCAPE_GO);
@@ -460,7 +460,7 @@ void ui_undo_stop(struct ui_undo *undo)
         struct slot *slot = &undo->slots[i];
         if (slot->is_applying) {
             /* The transaction in flight completes, so that the response is exact. */
-            undo_interrupt(slot->undo);
+            applier_interrupt(undo_applier(slot->undo));
         }
         while (slot->is_applying) {
             loop_turn(undo->ui->options.loop, true);

@@ -5,16 +5,6 @@ mono_ns undo_store_deadline(const struct undo_store *store)
     return store->timeout_ns == 0 ? UINT64_MAX : env_now_mono(store->env) + store->timeout_ns;
 }
 
-struct kv_row cursor_row_of(const Mvccpb__KeyValue *kv)
-{
-    return (struct kv_row){.key = pb_bytes(kv->key),
-                           .value = pb_bytes(kv->value),
-                           .create_revision = kv->create_revision,
-                           .mod_revision = kv->mod_revision,
-                           .version = kv->version,
-                           .lease = kv->lease};
-}
-
 void cursor_init(struct cursor *cursor, void (*wake)(void *ctx), void *ctx)
 {
     *cursor = (struct cursor){.wake = wake, .ctx = ctx};
@@ -52,7 +42,7 @@ static void store_page(struct cursor *cursor, const Etcdserverpb__RangeResponse 
     cursor->index = 0;
     for (size_t i = 0; i < page->n_kvs; i++) {
         struct kv_row *row = &cursor->rows[i];
-        *row = cursor_row_of(page->kvs[i]);
+        *row = plan_row_of(page->kvs[i]);
         row->key.data = arena_dup(&cursor->arena, row->key.data, row->key.len);
         row->value.data = arena_dup(&cursor->arena, row->value.data, row->value.len);
     }

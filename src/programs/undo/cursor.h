@@ -9,7 +9,7 @@
 
 #include "client/client_rpc.h"
 #include "client/range_pager.h"
-#include "codec/proto/pbwire.h"
+#include "programs/apply/plan.h"
 
 #include "rpc.pb-c.h"
 
@@ -60,8 +60,5 @@ enum cursor_state cursor_peek(struct cursor *cursor, const struct kv_row **out);
 void cursor_next(struct cursor *cursor);
 /* Returns true if the cursor has failed because its revision is compacted. */
 bool cursor_is_compacted(const struct cursor *cursor);
-
-/* Returns a row that borrows the key and the value of `kv`. */
-struct kv_row cursor_row_of(const Mvccpb__KeyValue *kv);
 
 #endif

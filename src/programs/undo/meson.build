@@ -6,13 +6,12 @@ undo_lib = static_library('undo', files(
   'object_graph.c',
   'plan_keys.c',
   'plan_namespace.c',
-  'plan_quotas.c',
   'time_point.c',
   'time_poll.c',
   'undo.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-undo_dep = declare_dependency(link_with: undo_lib, dependencies: [client_dep, decode_dep, spool_dep, state_dep])
+undo_dep = declare_dependency(link_with: undo_lib, dependencies: [apply_dep, decode_dep])
 
 units += [
   ['kube_object', files('kube_object_test.c'), undo_dep],

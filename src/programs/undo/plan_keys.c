@@ -13,7 +13,7 @@
  * 3. sort_step waits for that feed, and sorts the deletions by key.
  * 4. merge_step plans one key per call. If a value to undelete is a Kubernetes object with a deletionTimestamp,
  *    search_step looks for its last intact version, the one without, by reading the key at earlier revisions.
- * 5. finish_plan adds the final remarks, and continues with plan_quotas.c. */
+ * 5. finish_plan adds the final remarks, and has the quotas checked. */
 #include "programs/undo/undo_priv.h"
 
 #include "programs/spool/sorter.h"
@@ -120,7 +120,7 @@ static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row
 static bool add_create(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
-    struct undo_change change = undo__change(undo, &keys->old, NULL);
+    struct plan_change change = undo__change(undo, &keys->old, NULL);
     int64_t deletion = keys->deleted_at;
     keys->has_old = false;
     if (deletion != 0 && (keys->first_deletion == 0 || deletion < keys->first_deletion)) {
@@ -359,7 +359,7 @@ static bool finish_plan(struct undo *undo)
                      wording->revision, keys->last_deletion - 1);
     }
     report_hole(undo);
-    return undo__plan_quotas(undo);
+    return undo__check_quotas(undo);
 }
 
 /* Plans the undelete of keys->old. `current` is the same key in the target, or NULL. */
@@ -389,7 +389,7 @@ static bool plan_undelete(struct undo *undo, const struct kv_row *current)
 static bool plan_revert(struct undo *undo, const struct kv_row *current)
 {
     struct key_planner *keys = undo->keys;
-    struct undo_change change = undo__change(undo, &keys->old, current);
+    struct plan_change change = undo__change(undo, &keys->old, current);
     keys->has_old = false;
     /* A single key is written even if it has the value, as a put would do. */
     bool is_unchanged =
@@ -468,12 +468,11 @@ static bool merge_step(struct undo *undo)
     if (is_revert && has_other_lease(undo, NULL, current)) {
         return skip_leased(undo, current->key, NULL, current);
     }
-    return !is_revert || undo__add(undo, &(struct undo_change){
-                                             .action = UNDO_DELETE,
-                                             .key = current->key,
-                                             .current_revision = current->mod_revision,
-                                             .growth = -undo__stored_size(current),
-                                         });
+    if (!is_revert) {
+        return true;
+    }
+    struct plan_change change = plan_delete(current);
+    return undo__add(undo, &change);
 }
 
 static bool start_merge(struct undo *undo)
@@ -522,7 +521,7 @@ static bool keys_on_change(void *ctx, const Mvccpb__Event *event)
                    "cannot restore %s: its last value was compacted while the history was read%s",
                    undo__show(pb_bytes(event->kv->key)).text, undo__backup_hint(undo));
     }
-    return add_deletion(undo, cursor_row_of(event->prev_kv), event->kv->mod_revision);
+    return add_deletion(undo, plan_row_of(event->prev_kv), event->kv->mod_revision);
 }
 
 static bool sort_step(struct undo *undo)

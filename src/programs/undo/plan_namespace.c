@@ -51,7 +51,7 @@ struct namespace_planner {
     struct buf resource;     /* the key prefix of the current resource: "/registry/pods/" */
     size_t resource_first;   /* the index of that resource's first node in the graph */
     struct arena scratch;
-    struct spool values; /* each node's encoded change, between its `start` and `end` */
+    struct plan values; /* each node's change, between its `start` and `end` */
     struct object_graph graph;
     struct buf addresses; /* an array of struct address */
     size_t next;          /* the node that a step continues with */
@@ -80,13 +80,13 @@ static void open_target(struct undo *undo, const char *directory, struct slice n
 
 /* Sets the change's action and guard. An absent object is created. An existing one is overwritten only if it is the
  * same object and is terminating; otherwise it is kept. */
-void undo__decide_object(const struct undo *undo, struct undo_change *change,
+void undo__decide_object(const struct undo *undo, struct plan_change *change,
                          const struct kv_row *current)
 {
     struct kube_object object;
     struct arena arena;
-    change->current_revision = current == NULL ? 0 : current->mod_revision;
-    change->action = current == NULL ? UNDO_CREATE : UNDO_KEEP;
+    change->guard = current == NULL ? 0 : current->mod_revision;
+    change->action = current == NULL ? PLAN_CREATE : PLAN_KEEP;
     if (current == NULL || slice_eq(current->value, change->value)) {
         return;
     }
@@ -95,10 +95,10 @@ void undo__decide_object(const struct undo *undo, struct undo_change *change,
     if (kube_object_read(&arena, current->value, &object)) {
         kube_object_read(&arena, change->value, &old);
         change->action =
-            object.is_terminating && slice_eq(object.uid, old.uid) ? UNDO_UPDATE : UNDO_KEEP;
+            object.is_terminating && slice_eq(object.uid, old.uid) ? PLAN_UPDATE : PLAN_KEEP;
     } else if (undo->is_namespace_down && current->create_revision == change->create_revision) {
         /* An encrypted object that changed while its namespace was deleted is terminating too. */
-        change->action = UNDO_UPDATE;
+        change->action = PLAN_UPDATE;
     }
     arena_fini(&arena);
 }
@@ -121,10 +121,10 @@ static void note_addresses(struct undo *undo)
 /* Warns about a restored object with several owners. The garbage collector caches the UIDs of deleted owners, and no
  * write to etcd clears that cache, so it would delete the object as soon as any one owner goes. */
 static void warn_of_several_owners(struct undo *undo, const struct object_node *node,
-                                   const struct undo_change *change)
+                                   const struct plan_change *change)
 {
-    undo->namespace->has_dependents |= node->owner_count > 0 && change->action != UNDO_KEEP;
-    if (node->owner_count > 1 && change->action != UNDO_KEEP) {
+    undo->namespace->has_dependents |= node->owner_count > 0 && change->action != PLAN_KEEP;
+    if (node->owner_count > 1 && change->action != PLAN_KEEP) {
         undo__remark(undo, TOPIC_OWNERS,
                      "%s has several owners, and Kubernetes remembers restored ones as deleted, so "
                      "it would delete the object when it loses any of them. To prevent that, "
@@ -139,10 +139,10 @@ static bool emit_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
     struct spool_reader reader;
-    struct spool_entry entry;
+    struct plan_change change;
     struct errbuf why;
     if (planner->next == object_graph_count(&planner->graph)) {
-        if (undo_counts_total(&undo->summary.planned) > 0) {
+        if (plan_counts_total(&undo->plan.counts) > 0) {
             undo__remark(undo, TOPIC_NOTE,
                          "Not restored: Events, volume contents, external resources such as load "
                          "balancers, and cluster-scoped objects such as PersistentVolumes.");
@@ -154,7 +154,7 @@ static bool emit_step(struct undo *undo)
                          "restored owners as deleted, which endangers an object that gets a second "
                          "owner later, or an encrypted one that has several.");
         }
-        return undo__plan_quotas(undo);
+        return undo__check_quotas(undo);
     }
     const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
     if (node->is_orphan) {
@@ -167,17 +167,16 @@ static bool emit_step(struct undo *undo)
         undo->summary.skipped++;
         return true;
     }
-    spool_reader_init(&reader, &planner->values, node->start, node->end);
-    enum err err = spool_read(&reader, &entry, &why);
+    spool_reader_init(&reader, &planner->values.spool, node->start, node->end);
+    enum err err = plan_read(&reader, &change, &why);
     bool is_added = err == ERR_OK || undo__fail_spool(undo, err, &why);
     if (is_added) {
-        struct undo_change change = undo__decode(&entry);
         change.stage = node->stage;
         warn_of_several_owners(undo, node, &change);
-        undo->summary.unchanged += change.action == UNDO_KEEP;
+        undo->summary.unchanged += change.action == PLAN_KEEP;
         /* In a terminating namespace, plan even an intact object: the namespace controller may still delete it. */
         is_added =
-            (change.action == UNDO_KEEP && !planner->is_terminating) || undo__add(undo, &change);
+            (change.action == PLAN_KEEP && !planner->is_terminating) || undo__add(undo, &change);
     }
     spool_reader_fini(&reader);
     return is_added;
@@ -192,14 +191,9 @@ static bool start_emitting(struct undo *undo)
     object_graph_order(&planner->graph);
     planner->next = 0;
     undo->step = emit_step;
-    return !planner->is_terminating ||
-           undo__add(undo,
-                     &(struct undo_change){.action = UNDO_DELETE,
-                                           .key = planner->key,
-                                           .create_revision = planner->current_row.create_revision,
-                                           .current_revision = planner->current_row.mod_revision,
-                                           .growth = -undo__stored_size(&planner->current_row),
-                                           .stage = STAGE_STOP_DELETION});
+    struct plan_change removal = plan_delete(&planner->current_row);
+    removal.stage = STAGE_STOP_DELETION;
+    return !planner->is_terminating || undo__add(undo, &removal);
 }
 
 /* ---- what the objects refer to ---------------------------------------------------------------- */
@@ -365,13 +359,12 @@ static bool add_object(struct undo *undo, const struct kv_row *old, const struct
     }
     classify_object(undo, node, &object, old, current);
     planner->has_opaque = planner->has_opaque || (!is_readable && current == NULL);
-    struct undo_change change = undo__change(undo, old, current);
+    struct plan_change change = undo__change(undo, old, current);
     undo__decide_object(undo, &change, current);
-    struct spool_entry entry = undo__encode(undo, &change);
     node->create_revision = old->create_revision;
-    node->start = spool_end(&planner->values);
-    enum err err = spool_append(&planner->values, &entry, &why);
-    node->end = spool_end(&planner->values);
+    node->start = spool_end(&planner->values.spool);
+    enum err err = plan_add(&planner->values, &change, &why);
+    node->end = spool_end(&planner->values.spool);
     return err == ERR_OK || undo__fail_spool(undo, err, &why);
 }
 
@@ -686,7 +679,8 @@ bool undo__plan_namespace(struct undo *undo)
     undo->namespace = planner;
     planner->key = undo_namespace_key(&undo->arena, &undo->request);
     arena_init(&planner->scratch);
-    spool_init(&planner->values, &undo->options.spool);
+    undo->plan.is_staged = true;
+    plan_init(&planner->values, &undo->options.spool);
     object_graph_init(&planner->graph);
     cursor_open(&undo->current, &undo->options.target, &(struct cursor_range){.key = planner->key});
     undo->step = current_namespace_step;
@@ -700,7 +694,7 @@ void undo__free_namespace(struct undo *undo)
         buf_fini(&planner->resource);
         buf_fini(&planner->addresses);
         arena_fini(&planner->scratch);
-        spool_fini(&planner->values);
+        plan_fini(&planner->values);
         object_graph_fini(&planner->graph);
         mem_free(planner);
         undo->namespace = NULL;

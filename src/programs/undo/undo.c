@@ -1,9 +1,9 @@
 /* The driver of an undo, and the helpers that its planners share.
  *
- * undo_plan() runs plan_keys.c or plan_namespace.c, and then plan_quotas.c. They append changes to the spool
- * undo->plan. undo_apply() runs apply.c, which reads that spool.
+ * undo_plan() runs plan_keys.c or plan_namespace.c, which append changes to undo->plan. apply.c passes that
+ * plan to the applier.
  *
- * Each of these files is a chain of steps, and undo->step is the current one. A step returns true to continue with
+ * Each planner is a chain of steps, and undo->step is the current one. A step returns true to continue with
  * undo->step, which it may have replaced. It returns false to wait for undo__resume(), or after undo__finish() or
  * undo__fail(), which clear undo->step so that the timer calls done().
  *
@@ -12,7 +12,6 @@
 #include "programs/undo/undo_priv.h"
 
 #include "base/text/gotext.h"
-#include "state/mvcc/keyindex.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -138,7 +137,6 @@ static void stop_reading(struct undo *undo)
     cursor_init(&undo->current, undo__resume, undo);
     undo__free_keys(undo);
     undo__free_namespace(undo);
-    undo__free_quotas(undo);
 }
 
 /* Continues with the current step or, if the work has ended, calls done(). */
@@ -268,97 +266,28 @@ struct undo_hole undo__hole(const struct undo *undo)
 
 /* ---- the plan --------------------------------------------------------------------------------- */
 
-/* An entry's number is the change's current_revision, and its value begins with this header:
- * le64 from_revision, le64 create_revision, a byte each for action, loses_lease and stage, and le64 growth. */
-#define ENTRY_HEADER_LEN 27
-
-struct spool_entry undo__encode(struct undo *undo, const struct undo_change *change)
-{
-    buf_reset(&undo->scratch);
-    uint8_t *header = buf_extend(&undo->scratch, ENTRY_HEADER_LEN);
-    put_le64(header, (uint64_t)change->from_revision);
-    put_le64(header + 8, (uint64_t)change->create_revision);
-    header[16] = (uint8_t)change->action;
-    header[17] = change->loses_lease;
-    header[18] = change->stage;
-    put_le64(header + 19, (uint64_t)change->growth);
-    buf_append_slice(&undo->scratch, change->value);
-    return (struct spool_entry){
-        .key = change->key, .value = buf_slice(&undo->scratch), .number = change->current_revision};
-}
-
-struct undo_change undo__decode(const struct spool_entry *entry)
-{
-    const uint8_t *header = entry->value.data;
-    struct slice value = slice_skip(entry->value, ENTRY_HEADER_LEN);
-    return (struct undo_change){.key = entry->key,
-                                .value = value,
-                                .from_revision = (int64_t)get_le64(header),
-                                .create_revision = (int64_t)get_le64(header + 8),
-                                .current_revision = entry->number,
-                                .action = (enum undo_action)header[16],
-                                .loses_lease = header[17] != 0,
-                                .stage = header[18],
-                                .growth = (int64_t)get_le64(header + 19)};
-}
-
-int64_t undo__stored_size(const struct kv_row *row)
-{
-    return (int64_t)keyindex_wire_len((uint32_t)kv_row_size(row));
-}
-
-struct undo_change undo__change(const struct undo *undo, const struct kv_row *old,
+struct plan_change undo__change(const struct undo *undo, const struct kv_row *old,
                                 const struct kv_row *current)
 {
-    /* Estimate the growth as the server does (api/limits/quotas.c): an overwritten key keeps its metadata. */
-    int64_t next = undo->summary.target_revision + 1;
-    struct kv_row written = {
-        .key = old->key, .create_revision = next, .mod_revision = next, .version = 1};
-    written = current == NULL ? written : *current;
-    written.value = old->value;
-    return (struct undo_change){
-        .action = current == NULL ? UNDO_CREATE : UNDO_UPDATE,
-        .key = old->key,
-        .value = old->value,
-        .from_revision = old->mod_revision,
-        .create_revision = old->create_revision,
-        .current_revision = current == NULL ? 0 : current->mod_revision,
-        .growth = undo__stored_size(&written) - (current == NULL ? 0 : undo__stored_size(current)),
-        .loses_lease = old->lease != 0 && (current == NULL || current->lease == 0),
-    };
+    int64_t revision =
+        undo->summary.target_revision + 1 + (int64_t)(undo->plan.spool.count / PLAN_TXN_KEYS_MAX);
+    struct plan_change change = plan_put(old->key, old->value, 0, current, revision);
+    change.origin = old->mod_revision;
+    change.create_revision = old->create_revision;
+    change.loses_lease = old->lease != 0 && (current == NULL || current->lease == 0);
+    return change;
 }
 
-void undo__count(struct undo_counts *counts, enum undo_action action)
-{
-    counts->created += action == UNDO_CREATE;
-    counts->updated += action == UNDO_UPDATE;
-    counts->deleted += action == UNDO_DELETE;
-}
-
-/* Appends a change to the plan, counts it, and remembers the largest Put for apply.c. Returns false on failure. */
-bool undo__add(struct undo *undo, const struct undo_change *change)
+bool undo__add(struct undo *undo, const struct plan_change *change)
 {
     struct errbuf why;
-    struct spool_entry entry = undo__encode(undo, change);
-    uint64_t start = spool_end(&undo->plan);
-    enum err err = spool_append(&undo->plan, &entry, &why);
-    if (err != ERR_OK) {
-        return undo__fail_spool(undo, err, &why);
-    }
-    if (change->action == UNDO_CREATE || change->action == UNDO_UPDATE) {
-        undo->has_growth = undo->has_growth || change->growth > 0;
-        if (spool_end(&undo->plan) - start > undo->largest_end - undo->largest_start) {
-            undo->largest_start = start;
-            undo->largest_end = spool_end(&undo->plan);
-        }
-    }
-    undo__count(&undo->summary.planned, change->action);
-    if (change->loses_lease && change->action != UNDO_KEEP) {
+    if (change->loses_lease && change->action != PLAN_KEEP) {
         undo__remark(undo, TOPIC_LEASE,
                      "%s had a lease and is restored without it, so it will not expire.",
                      undo__show(change->key).text);
     }
-    return true;
+    enum err err = plan_add(&undo->plan, change, &why);
+    return err == ERR_OK || undo__fail_spool(undo, err, &why);
 }
 
 /* ---- the interface ---------------------------------------------------------------------------- */
@@ -435,7 +364,10 @@ struct undo *undo_new(const struct undo_options *options, const struct undo_requ
     timer_init(&undo->timer, undo_on_timer);
     cursor_init(&undo->old, undo__resume, undo);
     cursor_init(&undo->current, undo__resume, undo);
-    spool_init(&undo->plan, &undo->options.spool);
+    plan_init(&undo->plan, &undo->options.spool);
+    undo->summary.plan = &undo->plan;
+    undo->too_large_bytes = SIZE_MAX;
+    undo->applier = undo__new_applier(undo);
     return undo;
 }
 
@@ -447,8 +379,8 @@ void undo_free(struct undo **undo)
     }
     timer_stop(old->options.target.loop, &old->timer);
     stop_reading(old);
-    undo__free_applier(old);
-    spool_fini(&old->plan);
+    applier_free(&old->applier);
+    plan_fini(&old->plan);
     buf_fini(&old->scratch);
     buf_fini(&old->remarks);
     arena_fini(&old->arena);
@@ -484,17 +416,13 @@ bool undo_is_refused(const struct undo *undo)
 
 void undo_apply(struct undo *undo, undo_done_fn *done, void *ctx)
 {
-    ASSERT(undo->applier == NULL);
-    undo->outcome.pending = undo_counts_total(&undo->summary.planned);
+    ASSERT(!undo_is_refused(undo));
     start_work(undo, undo__apply, done, ctx);
 }
 
-void undo_interrupt(struct undo *undo)
+struct applier *undo_applier(const struct undo *undo)
 {
-    undo->is_interrupted = true;
-    if (undo->step != NULL && !undo__is_writing(undo)) {
-        resume_soon(undo); /* This cuts a pause short. */
-    }
+    return undo->applier;
 }
 
 const char *undo_error(const struct undo *undo)
@@ -507,11 +435,6 @@ const struct undo_summary *undo_summary(const struct undo *undo)
     return &undo->summary;
 }
 
-const struct undo_outcome *undo_outcome(const struct undo *undo)
-{
-    return &undo->outcome;
-}
-
 bool undo_take_remark(struct undo *undo, struct undo_remark *out)
 {
     if (undo->remarks_taken == undo->remarks.len / sizeof(*out)) {
@@ -519,22 +442,4 @@ bool undo_take_remark(struct undo *undo, struct undo_remark *out)
     }
     memcpy(out, undo->remarks.data + undo->remarks_taken++ * sizeof(*out), sizeof(*out));
     return true;
-}
-
-FALLIBLE undo_visit(const struct undo *undo,
-                    bool (*visit)(void *ctx, const struct undo_change *change), void *ctx,
-                    struct errbuf *why)
-{
-    struct spool_reader reader;
-    struct spool_entry entry;
-    enum err err;
-    spool_reader_init(&reader, &undo->plan, 0, spool_end(&undo->plan));
-    while ((err = spool_read(&reader, &entry, why)) == ERR_OK) {
-        struct undo_change change = undo__decode(&entry);
-        if (change.action != UNDO_KEEP && !visit(ctx, &change)) {
-            break;
-        }
-    }
-    spool_reader_fini(&reader);
-    return err == ERR_EOF ? ERR_OK : err;
 }

@@ -32,9 +32,6 @@ enum undo_topic {
     TOPIC_COUNT,
 };
 
-#define BATCH_KEYS_MAX 128 /* the default of --max-txn-ops */
-#define BATCH_BYTES_MAX ((size_t)1024 * 1024)
-
 /* Changes after revision `from`, up to `until`, may be in neither the backup nor the target's history. */
 struct undo_hole {
     int64_t from;
@@ -56,15 +53,9 @@ struct undo {
     bool is_feed_over;
     /* the backup's last revision; 0 until the feed has moved on from a backup to the target */
     int64_t backup_end;
-    struct spool plan;
-    /* The offsets of the plan's largest Put. */
-    uint64_t largest_start;
-    uint64_t largest_end;
-    bool has_growth; /* Some Put of the plan increases the usage of a quota. */
+    struct plan plan;
     struct buf scratch;
     struct undo_summary summary;
-    struct undo_outcome outcome;
-    bool is_interrupted;
     bool is_namespace_down; /* The namespace was absent or terminating when the plan was made. */
     struct buf remarks;     /* an array of struct undo_remark */
     size_t remarks_taken;
@@ -72,8 +63,9 @@ struct undo {
     uint64_t topic_counts[TOPIC_COUNT];
     struct key_planner *keys;
     struct namespace_planner *namespace;
-    struct quota_planner *quotas;
     struct applier *applier;
+    size_t too_large_bytes; /* of the smallest change that was too large; SIZE_MAX: none was */
+    uint64_t deleted_again; /* restored objects that were missing or terminating afterwards */
 };
 
 /* undo.c */
@@ -106,33 +98,25 @@ __attribute__((format(printf, 3, 4))) void undo__remark(struct undo *undo, enum 
                                                         const char *format, ...);
 
 /* Returns the change that gives a key the old row's value; `current` is NULL for an absent key. */
-struct undo_change undo__change(const struct undo *undo, const struct kv_row *old,
+struct plan_change undo__change(const struct undo *undo, const struct kv_row *old,
                                 const struct kv_row *current);
-/* Returns the bytes that a quota counts for a key. */
-int64_t undo__stored_size(const struct kv_row *row);
-/* Appends a change to the plan, counts it and notes a lost lease. Returns false on failure. */
-bool undo__add(struct undo *undo, const struct undo_change *change);
-void undo__count(struct undo_counts *counts, enum undo_action action);
-/* Convert between a change and an entry of a spool. The entry is valid until the next call. */
-struct spool_entry undo__encode(struct undo *undo, const struct undo_change *change);
-struct undo_change undo__decode(const struct spool_entry *entry);
+/* Appends a change to the plan, and notes a lost lease. Returns false on failure. */
+bool undo__add(struct undo *undo, const struct plan_change *change);
 
-/* plan_keys.c, plan_namespace.c, plan_quotas.c and apply.c: the first step of each, and the function that frees its
- * state. */
+/* plan_keys.c and plan_namespace.c: the first step of each, and the function that frees its state. */
 bool undo__plan_keys(struct undo *undo);
 void undo__free_keys(struct undo *undo);
 bool undo__plan_namespace(struct undo *undo);
 void undo__free_namespace(struct undo *undo);
-bool undo__plan_quotas(struct undo *undo);
-void undo__free_quotas(struct undo *undo);
+
+/* apply.c: the last step of planning, and the only one of applying. */
+bool undo__check_quotas(struct undo *undo);
 bool undo__apply(struct undo *undo);
-void undo__free_applier(struct undo *undo);
-/* Returns true while a transaction is in flight. */
-bool undo__is_writing(const struct undo *undo);
+struct applier *undo__new_applier(struct undo *undo);
 
 /* Sets the action and the guard with which a namespace's object is restored over `current`, which
  * is NULL for an absent key. */
-void undo__decide_object(const struct undo *undo, struct undo_change *change,
+void undo__decide_object(const struct undo *undo, struct plan_change *change,
                          const struct kv_row *current);
 
 #endif

@@ -2,8 +2,8 @@
  *
  *   1. Read    validates the whole input (programs/common/input/records.h) and sorts it (programs/spool/sorter.h).
  *   2. Plan    compares it with the cluster and lists the puts and deletes (import_plan.c).
- *   3. Check   tests quotas, permissions and the largest put, and has the deletions approved.
- *   4. Apply   writes the puts, then the deletes (import_apply.c). */
+ *   3. Check   tests the quotas, and has the deletions approved.
+ *   4. Apply   writes the plan (import_apply.c). */
 #include "programs/etcdctl/import/import_priv.h"
 
 #include "base/text/json_writer.h"
@@ -65,7 +65,7 @@ static const char import_long[] =
     "the\n"
     "role root and their passwords.";
 
-/* The sorter and each part of the plan move to a temporary file beyond this size. */
+/* The sorter and the plan move to a temporary file beyond this size. */
 #define SPOOL_MEMORY_MAX ((size_t)4 * 1024 * 1024)
 
 struct source {
@@ -131,31 +131,27 @@ static int read_plan_and_check(struct import *import, struct source *source)
     import->input = sorter_new(&import->spool_options);
     int code = read_and_sort_records(import, records);
     records_free(&records);
-    code = code == CTL_OK ? import__load_quotas(import) : code;
     code = code == CTL_OK ? import__plan(import) : code;
     sorter_free(&import->input);
     buf_fini(&import->revisions.value);
     import__report_conflicts(import);
     code = code == CTL_OK ? import__check_quotas(import) : code;
-    code = code == CTL_OK && !import->is_dry_run ? import__test_writes(import) : code;
     if (code != CTL_OK) {
         return code;
     }
     /* Warn if the input has no key under the --prune prefix. The deletions still need the user's approval. */
-    if (import->planned.deleted > 0 && import->under_prefix_count == 0) {
+    if (import->plan.counts.deleted > 0 && import->under_prefix_count == 0) {
         outcome_note(ctl, "%s lists none of the keys to prune, so it may be the wrong file",
                      import->name);
     }
-    return import->is_dry_run ? outcome_approve_dry_run(ctl, import->planned.deleted)
-                              : outcome_approve(ctl, import->planned.deleted);
+    return import->is_dry_run ? outcome_approve_dry_run(ctl, import->plan.counts.deleted)
+                              : outcome_approve(ctl, import->plan.counts.deleted);
 }
 
-static void add_json_fields(const struct import *import, const struct import_counts *counts)
+static void add_json_fields(const struct import *import, const struct plan_counts *counts)
 {
     struct ctl *ctl = import->ctl;
-    outcome_count(ctl, "created", counts->created);
-    outcome_count(ctl, "updated", counts->updated);
-    outcome_count(ctl, "deleted", counts->deleted);
+    writes_add_counts(ctl, counts);
     outcome_count(ctl, "unchanged", import->unchanged);
     outcome_count(ctl, "skipped_leased", import->skipped_leased);
     if (import->is_dry_run) {
@@ -164,12 +160,11 @@ static void add_json_fields(const struct import *import, const struct import_cou
     }
 }
 
-static void print_summary(const struct import *import, const struct import_counts *counts)
+static void print_summary(const struct import *import, const struct plan_counts *counts)
 {
     struct buf *out = &import->ctl->out;
-    buf_printf(
-        out, "%" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted, %" PRIu64 " unchanged",
-        counts->created, counts->updated, counts->deleted, import->unchanged);
+    writes_print_counts(counts, out);
+    buf_printf(out, ", %" PRIu64 " unchanged", import->unchanged);
     if (import->skipped_leased > 0) {
         buf_printf(out, ", %" PRIu64 " with a lease skipped", import->skipped_leased);
     }
@@ -185,19 +180,18 @@ static int run_phases(struct import *import, struct source *source)
         return code;
     }
     ctl__flush(ctl);
-    struct import_counts counts = import->planned;
-    code = import->is_dry_run ? CTL_OK : import__apply(import, &counts);
-    add_json_fields(import, &counts);
+    const struct plan_counts *counts =
+        import->is_dry_run ? &import->plan.counts : &applier_outcome(import->applier)->applied;
+    code = import->is_dry_run ? CTL_OK : import__apply(import);
+    add_json_fields(import, counts);
     if (code == CTL_OK && !outcome_is_json(ctl)) {
-        print_summary(import, &counts);
+        print_summary(import, counts);
     }
     if (import->skipped_leased > 0) {
         outcome_note(ctl,
                      "keys with a lease belong to their holder; --include-leased changes them too");
     }
-    return import->is_dry_run
-               ? outcome_of_dry_run(ctl, counts.created + counts.updated + counts.deleted)
-               : code;
+    return import->is_dry_run ? outcome_of_dry_run(ctl, plan_counts_total(counts)) : code;
 }
 
 static int check_prune(struct ctl *ctl, const struct pflag_set *flags)
@@ -270,15 +264,12 @@ static int import_run(const struct command_call *call)
                                 .spool_options = {.env = ctl->env,
                                                   .dir = tmpdir[0] == 0 ? "/var/tmp" : tmpdir,
                                                   .memory_max = SPOOL_MEMORY_MAX},
-                                .revisions = {.are_checked = pflag_bool(flags, "if-unchanged")},
-                                .txn_keys_max = IMPORT_BATCH_KEYS};
-        for (size_t i = 0; i < IMPORT_PART_COUNT; i++) {
-            spool_init(&import.plan[i], &import.spool_options);
-        }
+                                .revisions = {.are_checked = pflag_bool(flags, "if-unchanged")}};
+        plan_init(&import.plan, &import.spool_options);
+        import.applier = import__new_applier(&import);
         code = run_phases(&import, &source);
-        for (size_t i = 0; i < IMPORT_PART_COUNT; i++) {
-            spool_fini(&import.plan[i]);
-        }
+        applier_free(&import.applier);
+        plan_fini(&import.plan);
         buf_fini(&import.changes_json);
     }
     ctl->terminal->close_input(source.handle);

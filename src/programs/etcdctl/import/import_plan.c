@@ -3,8 +3,9 @@
  *   1. take_entry() holds back each input entry, so that the last of several with the same key wins.
  *   2. When pruning, the stored keys are listed in the same order. queue_deletes_before() queues those that
  *      the input has passed over.
- *   3. Input entries and keys to prune wait in two batches. A full batch is looked up in the cluster, and
- *      plan_put() or plan_delete() then decides for each key whether it goes into the plan. */
+ *   3. Input entries and keys to prune wait in a queue. When it is full, its keys are read from the cluster, and
+ *      decide_put() or decide_delete() chooses for each whether it goes into the plan. Keys to prune are read again
+ *      because a listing without values has neither their sizes nor, from upstream etcd 3.7, their leases. */
 #include "programs/etcdctl/import/import_priv.h"
 
 #include "base/text/json_writer.h"
@@ -21,10 +22,8 @@
 
 struct planner {
     struct import *import;
-    struct import_batch batch;
-    /* Keys that the input lacks. They are read again, because a listing without values has neither
-     * their sizes nor, from upstream etcd 3.7, their leases. */
-    struct import_batch prune_batch;
+    struct plan
+        queue; /* A put's origin is the number of its entry, and its guard the exported revision. */
     struct pager pager;
     const Etcdserverpb__RangeResponse *page; /* NULL: there is nothing (more) to prune */
     size_t page_index;
@@ -35,114 +34,102 @@ struct planner {
     uint64_t duplicates;
 };
 
-static void print_change(struct import *import, char mark, const char *action, struct slice key)
+static void print_change(struct import *import, const struct plan_change *change)
 {
     struct ctl *ctl = import->ctl;
     if (outcome_is_json(ctl)) {
         struct json_writer json = json_continue_array(&import->changes_json, JSON_ESCAPE_GO,
                                                       import->changes_json.len > 0);
         json_open_object(&json, nullptr);
-        json_put_str(&json, "action", action);
-        readable_member(&json, "key", key);
+        json_put_str(&json, "action", plan_action_name(change->action));
+        readable_member(&json, "key", change->key);
         json_close(&json);
     } else {
-        buf_printf(&ctl->out, "%c ", mark);
-        readable_line(key, SIZE_MAX, &ctl->out);
+        buf_printf(&ctl->out, "%c ", plan_action_mark(change->action));
+        readable_line(change->key, SIZE_MAX, &ctl->out);
         buf_append_byte(&ctl->out, '\n');
     }
 }
 
-/* Appends a change to the plan, with the stored mod_revision as its guard, and adds it to the quota forecast. A dry
- * run stores only the deletes, which it prints at the end. */
-static int add_change(struct import *import, enum import_part part, const struct spool_entry *entry,
-                      const Mvccpb__KeyValue *stored)
+/* Returns false if the value is unchanged, the key has a lease, or --if-unchanged finds a conflict. Otherwise makes
+ * the queued change a guarded put. `stored` is the key in the cluster, or NULL. */
+static bool decide_put(struct import *import, struct plan_change *change,
+                       const struct kv_row *stored)
 {
-    struct spool_entry change = *entry;
-    struct errbuf why;
-    change.number = stored == NULL ? 0 : stored->mod_revision;
-    import__forecast_change(import, part, entry, stored);
-    if (import->is_dry_run && part != IMPORT_DELETE) {
-        return CTL_OK;
-    }
-    return spool_append(&import->plan[part], &change, &why) == ERR_OK
-               ? CTL_OK
-               : import__spool_failed(import, &why);
-}
-
-/* Plans the put of an input entry, unless the value is unchanged, the key has a lease, or --if-unchanged finds a
- * conflict. `stored` is the key in the cluster, or NULL. */
-static int plan_put(void *ctx, const struct spool_entry *sorted, const Mvccpb__KeyValue *stored)
-{
-    struct import *import = ctx;
-    struct spool_entry record = *sorted;
-    const struct spool_entry *entry = &record;
-    int64_t exported_revision = import__detach_revision(import, &record);
-    if (stored != NULL && slice_eq(pb_bytes(stored->value), entry->value)) {
+    if (stored != NULL && slice_eq(stored->value, change->value)) {
         import->unchanged++;
-        return CTL_OK;
+        return false;
     }
-    bool is_leased = (entry->number & IMPORT_LEASED) != 0 || (stored != NULL && stored->lease != 0);
+    bool is_leased =
+        (change->origin & IMPORT_LEASED) != 0 || (stored != NULL && stored->lease != 0);
     if (is_leased && !import->includes_leased) {
         import->skipped_leased++;
-        return CTL_OK;
+        return false;
     }
-    if (!import__check_put(import, entry->key, exported_revision, stored)) {
-        return CTL_OK;
+    if (!import__check_put(import, change->key, change->guard, stored)) {
+        return false;
     }
-    import->planned.created += stored == NULL;
-    import->planned.updated += stored != NULL;
-    enum import_part part =
-        stored != NULL && entry->value.len <= stored->value.len ? IMPORT_SHRINK : IMPORT_GROW;
-    size_t bytes = 2 * entry->key.len + entry->value.len; /* The guard repeats the key. */
+    int64_t line = change->origin / 2;
+    int64_t last_revision = applier_outcome(import->applier)->revision + 1 +
+                            (int64_t)(import->input_count / PLAN_TXN_KEYS_MAX);
+    *change = plan_put(change->key, change->value, 0, stored, last_revision);
+    change->origin = line;
     if (import->is_dry_run) {
-        print_change(import, stored == NULL ? '+' : '~', stored == NULL ? "create" : "update",
-                     entry->key);
+        print_change(import, change);
         if (stored != NULL && !outcome_is_json(import->ctl)) {
-            diff_values(entry->key, pb_bytes(stored->value), entry->value,
+            diff_values(change->key, stored->value, change->value,
                         (struct diff_options){.context = DIFF_CONTEXT_DEFAULT}, &import->ctl->out);
         }
         ctl__flush(import->ctl);
-    } else if (bytes > import->largest_put_bytes) {
-        import->largest_put_bytes = bytes;
-        import->largest_put_part = part;
-        import->largest_put_offset = spool_end(&import->plan[part]);
-        import->largest_put_line = entry->number / 2;
     }
-    return add_change(import, part, entry, stored);
+    return true;
 }
 
-static int plan_delete(void *ctx, const struct spool_entry *entry, const Mvccpb__KeyValue *stored)
+static bool decide_delete(struct import *import, struct plan_change *change,
+                          const struct kv_row *stored)
 {
-    struct import *import = ctx;
     if (stored == NULL) {
-        return CTL_OK;
+        return false;
     }
     if (stored->lease != 0 && !import->includes_leased) {
         import->skipped_leased++;
-        return CTL_OK;
+        return false;
     }
-    if (!import__check_delete(import, stored)) {
-        return CTL_OK;
-    }
-    import->planned.deleted++;
-    return add_change(import, IMPORT_DELETE, entry, stored);
+    *change = plan_delete(stored);
+    return import__check_delete(import, stored);
 }
 
-static int look_up_and_plan(struct import *import, struct import_batch *batch,
-                            import_visit_fn *visit)
+static const char *plan_queued(void *ctx, struct plan_change *queued, const struct kv_row *stored)
 {
-    int code = import__look_up(import, batch->entries, batch->count, visit, import);
-    import__batch_reset(batch);
-    return code;
+    struct import *import = ctx;
+    struct plan_change change = *queued;
+    if (import->plan_error == ERR_OK &&
+        (change.action == PLAN_DELETE ? decide_delete : decide_put)(import, &change, stored)) {
+        import->plan_error = plan_add(&import->plan, &change, &import->why);
+    }
+    return NULL;
 }
 
-/* Adds an entry to a batch, which is planned first if it is full. */
-static int enqueue(struct import *import, struct import_batch *batch, import_visit_fn *visit,
-                   const struct spool_entry *entry)
+static int flush_queue(struct planner *planner)
 {
-    int code = import__batch_fits(batch, entry) ? CTL_OK : look_up_and_plan(import, batch, visit);
-    import__batch_add(batch, entry);
-    return code;
+    struct import *import = planner->import;
+    int code = import__look_up(import, &planner->queue, plan_queued);
+    plan_fini(&planner->queue);
+    plan_init(&planner->queue, &import->spool_options);
+    return code == CTL_OK && import->plan_error != ERR_OK
+               ? import__spool_failed(import, &import->why)
+               : code;
+}
+
+/* Flushes at half of the memory limit, so that the queue needs a temporary file only for a huge value. */
+static int enqueue(struct planner *planner, const struct plan_change *change)
+{
+    struct errbuf why;
+    if (plan_add(&planner->queue, change, &why) != ERR_OK) {
+        return import__spool_failed(planner->import, &why);
+    }
+    bool is_full = spool_end(&planner->queue.spool) > planner->import->spool_options.memory_max / 2;
+    return is_full ? flush_queue(planner) : CTL_OK;
 }
 
 /* Queues the stored keys that sort before `input_key` for deletion, and skips `input_key` itself. With NULL it
@@ -158,14 +145,14 @@ static int queue_deletes_before(struct planner *planner, const struct slice *inp
             continue;
         }
         const Mvccpb__KeyValue *kv = planner->page->kvs[planner->page_index];
-        struct spool_entry entry = {.key = pb_bytes(kv->key)};
+        struct plan_change entry = {.key = pb_bytes(kv->key), .action = PLAN_DELETE};
         int order = input_key == NULL ? -1 : slice_cmp(entry.key, *input_key);
         if (order > 0) {
             break;
         }
         planner->page_index++;
         if (order < 0 && !ctl__skips_rule(import->ctl, entry.key, &import->has_skipped_rule)) {
-            code = enqueue(import, &planner->prune_batch, plan_delete, &entry);
+            code = enqueue(planner, &entry);
         }
     }
     return code;
@@ -180,8 +167,11 @@ static int queue_held_entry(struct planner *planner)
     if (entry.key.len == 0) {
         return CTL_OK;
     }
+    int64_t exported = import__detach_revision(planner->import, &entry);
+    const struct plan_change put = {
+        .key = entry.key, .value = entry.value, .guard = exported, .origin = entry.number};
     int code = queue_deletes_before(planner, &entry.key);
-    return code == CTL_OK ? enqueue(planner->import, &planner->batch, plan_put, &entry) : code;
+    return code == CTL_OK ? enqueue(planner, &put) : code;
 }
 
 /* Makes `entry` the held entry. The previous one is queued, or dropped if it has the same key. */
@@ -223,39 +213,35 @@ static int plan_all(struct planner *planner)
                      planner->duplicates - DUPLICATES_SHOWN_MAX);
     }
     code = code == CTL_OK ? queue_held_entry(planner) : code;
-    code = code == CTL_OK ? look_up_and_plan(import, &planner->batch, plan_put) : code;
     code = code == CTL_OK ? queue_deletes_before(planner, NULL) : code;
-    return code == CTL_OK ? look_up_and_plan(import, &planner->prune_batch, plan_delete) : code;
+    return code == CTL_OK ? flush_queue(planner) : code;
 }
 
-static int print_deletes(struct import *import)
+static bool print_delete(void *ctx, const struct plan_change *change)
 {
-    struct spool_reader reader;
-    struct spool_entry entry;
-    struct errbuf why;
-    enum err err;
-    const struct spool *deletes = &import->plan[IMPORT_DELETE];
-    spool_reader_init(&reader, deletes, 0, spool_end(deletes));
-    while ((err = spool_read(&reader, &entry, &why)) == ERR_OK) {
-        print_change(import, '-', "delete", entry.key);
+    struct import *import = ctx;
+    if (change->action == PLAN_DELETE) {
+        print_change(import, change);
         ctl__flush(import->ctl);
     }
-    spool_reader_fini(&reader);
-    return err == ERR_EOF ? CTL_OK : import__spool_failed(import, &why);
+    return true;
 }
 
 int import__plan(struct import *import)
 {
     struct planner planner = {.import = import};
-    arena_init(&planner.batch.arena);
-    arena_init(&planner.prune_batch.arena);
+    struct errbuf why;
+    plan_init(&planner.queue, &import->spool_options);
     pager_init(&planner.pager, import->ctl, import->prefix, 0);
     planner.pager.range.keys_only = true;
     int code = plan_all(&planner);
     pager_fini(&planner.pager);
-    arena_fini(&planner.batch.arena);
-    arena_fini(&planner.prune_batch.arena);
+    plan_fini(&planner.queue);
     buf_fini(&planner.held_key);
     buf_fini(&planner.held_value);
-    return code == CTL_OK && import->is_dry_run ? print_deletes(import) : code;
+    if (code == CTL_OK && import->is_dry_run &&
+        plan_visit(&import->plan, print_delete, import, &why) != ERR_OK) {
+        return import__spool_failed(import, &why);
+    }
+    return code;
 }

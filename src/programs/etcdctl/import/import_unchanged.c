@@ -55,7 +55,7 @@ static void report_conflict(struct import *import, struct slice key, const char 
 }
 
 bool import__check_put(struct import *import, struct slice key, int64_t exported_revision,
-                       const Mvccpb__KeyValue *stored)
+                       const struct kv_row *stored)
 {
     if (!import->revisions.are_checked ||
         exported_revision == (stored == NULL ? 0 : stored->mod_revision)) {
@@ -69,12 +69,12 @@ bool import__check_put(struct import *import, struct slice key, int64_t exported
     return false;
 }
 
-bool import__check_delete(struct import *import, const Mvccpb__KeyValue *stored)
+bool import__check_delete(struct import *import, const struct kv_row *stored)
 {
     if (!import->revisions.are_checked || stored->mod_revision <= import->revisions.newest) {
         return true;
     }
-    report_conflict(import, slice_of(stored->key.data, stored->key.len),
+    report_conflict(import, stored->key,
                     "is newer than every record, so it may have been written since the export");
     return false;
 }
