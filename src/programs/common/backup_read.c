@@ -289,6 +289,17 @@ void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
     }
 }
 
+int64_t backup_read_last_state(struct ctl *ctl, int64_t revision)
+{
+    const struct buf *gaps = &reading_of(ctl)->gaps;
+    for (size_t offset = 0; offset < gaps->len; offset += sizeof(struct gap)) {
+        struct gap gap;
+        memcpy(&gap, gaps->data + offset, sizeof(gap));
+        revision = revision >= gap.first && revision <= gap.last ? gap.first - 1 : revision;
+    }
+    return revision;
+}
+
 void backup_read_report_gaps(struct ctl *ctl, int64_t first, int64_t last, outcome_fn report)
 {
     const struct buf *gaps = ctl->source == NULL ? NULL : &reading_of(ctl)->gaps;

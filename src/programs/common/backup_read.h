@@ -44,6 +44,8 @@ void backup_read_want(struct ctl *ctl, const struct backup_read *wanted);
 struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is_prefix);
 /* After connecting with `with_history`, reports each gap between revisions `first` and `last`. 0 means no bound. */
 void backup_read_report_gaps(struct ctl *ctl, int64_t first, int64_t last, outcome_fn report);
+/* After connecting with `with_history`, returns the revision, or the one before the gap that it is in. */
+int64_t backup_read_last_state(struct ctl *ctl, int64_t revision);
 /* After connecting, returns the cluster ID that the timeline records, or 0 if the backup lacks it. */
 uint64_t backup_read_cluster_id(const struct ctl *ctl);
 

@@ -14,11 +14,13 @@
 #include "client/namespace_probe.h"
 #include "programs/common/backup_read.h"
 #include "programs/common/changes.h"
+#include "programs/common/input/time_text.h"
 #include "programs/common/outcome.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
 #include "programs/common/read_source.h"
 #include "programs/common/restore_point.h"
+#include "programs/common/revision_times.h"
 #include "programs/common/scratch.h"
 #include "programs/common/writes.h"
 #include "programs/etcdctl/commands.h"
@@ -72,14 +74,16 @@ static const char revert_long[] =
     "With --prefix, also deletes the keys that were created since, after a confirmation or within\n"
     "--max-deletes. Stops if a key is modified concurrently; running the command again finishes\n"
     "the work. A key whose lease is not the one it had then is skipped, unless you pass\n"
-    "--include-leased: an existing key then keeps its current lease, and a recreated key has none.";
+    "--include-leased: it then gets that lease back if the lease is still alive. Otherwise an\n"
+    "existing key keeps its current lease, and a recreated key has none.";
 
 static const char undelete_long[] =
-    "Restores deleted keys with their last values, or with --at or --rev the missing keys that\n"
-    "existed then. If a compaction or a gap in the backup may hide keys or newer values, it\n"
+    "Undoes one deletion. If the missing keys of a prefix were deleted at different revisions, it\n"
+    "changes nothing, and lists the deletions. With --at or --rev, it restores the missing keys\n"
+    "that existed then. If a compaction or a gap in the backup may hide keys or newer values, it\n"
     "changes nothing without --accept-partial. It overwrites no key, except that --namespace\n"
-    "replaces objects that Kubernetes is still deleting. Restored keys have no lease, so it\n"
-    "restores a key that had one only with --include-leased.";
+    "replaces objects that Kubernetes is still deleting. A key that had a lease is restored only\n"
+    "with --include-leased, and gets the lease back if that is still alive.";
 
 /* The flags and hints that the undo module names in its messages. */
 static const struct undo_wording wording = {
@@ -170,6 +174,86 @@ static void print_undo_messages(struct restore *restore)
     ctl__flush(restore->ctl);
 }
 
+/* Returns the command that restores the missing keys of the state before a deletion. */
+static const char *command_to_undo(struct restore *restore, const struct deletion *row)
+{
+    static const char *const backup_flags[] = {"backup", "timeline", "other-cluster", NULL};
+    struct ctl *ctl = restore->ctl;
+    if (row->source == DELETION_IN_CLUSTER) {
+        ctl__offer(ctl, backup_flags,
+                   arena_printf(&ctl->arena, "--rev=%" PRId64, row->revision - 1));
+    } else {
+        restore_point_offer(ctl, RESTORE_POINT_UNDO, restore->origin.timeline,
+                            backup_read_last_state(ctl, row->revision - 1));
+    }
+    const char *command = ctl->offer;
+    ctl->offer = NULL;
+    return command;
+}
+
+/* Prints a row of the list of deletions, and adds it to the JSON outcome. Upstream etcd has no times. */
+static void print_deletion(struct restore *restore, const struct deletion *row,
+                           struct revision_times *times)
+{
+    struct ctl *ctl = restore->ctl;
+    struct json_writer *json = outcome_json(ctl);
+    const char *command = command_to_undo(restore, row);
+    const char *revisions = arena_printf(&ctl->arena, "%" PRId64, row->revision);
+    struct buf time = {0};
+    int64_t ms = 0;
+    json_open_object(json, nullptr);
+    if (row->source == DELETION_UNRECORDED) {
+        json_put_i64(json, "after_revision", row->revision - 1);
+        revisions = arena_printf(&ctl->arena, "after %" PRId64, row->revision - 1);
+    } else {
+        json_put_i64(json, "revision", row->revision);
+    }
+    if (row->last_revision != row->revision) {
+        json_put_i64(json, "last_revision", row->last_revision);
+        revisions = arena_printf(&ctl->arena, "%s to %" PRId64, revisions, row->last_revision);
+    }
+    if (row->source != DELETION_UNRECORDED && revision_times_of(times, row->revision, &ms)) {
+        json_put_formatted(json, "time", time_text_print_utc, ms);
+        time_text_print(ms, &time);
+    }
+    json_put_u64(json, "keys", row->keys);
+    json_put_u64(json, "leased", row->leased);
+    json_put_str(json, "command", command);
+    json_close(json);
+    buf_printf(&ctl->err, "%12s  %-*s  %6" PRIu64 "  %6" PRIu64 "  %s\n", revisions,
+               TIME_TEXT_COLUMNS, time.len > 0 ? buf_cstr(&time) : "-", row->keys, row->leased,
+               command);
+    buf_fini(&time);
+}
+
+/* Lists the deletions from which the user has to choose. Each time comes from the history that has the deletion. */
+static void print_deletions(struct restore *restore, const struct deletions *deletions)
+{
+    struct ctl *ctl = restore->ctl;
+    struct client *source = ctl->client;
+    struct revision_times backup_times = {0};
+    struct revision_times cluster_times = {0};
+    /* A failure is printed, and the list then lacks times. */
+    if (restore->cluster != NULL) {
+        (void)revision_times_load(ctl, &backup_times);
+        ctl->client = restore->cluster;
+    }
+    (void)revision_times_load(ctl, &cluster_times);
+    ctl->client = source;
+    buf_printf(&ctl->err, "%12s  %-*s  %6s  %6s  COMMAND\n", "REVISION", TIME_TEXT_COLUMNS, "TIME",
+               "KEYS", "LEASED");
+    json_open_array(outcome_json(ctl), "deletions");
+    for (size_t i = 0; i < deletions->count; i++) {
+        const struct deletion *row = &deletions->rows[i];
+        print_deletion(restore, row,
+                       row->source == DELETION_IN_CLUSTER ? &cluster_times : &backup_times);
+    }
+    json_close(outcome_json(ctl));
+    revision_times_warn(ctl, &cluster_times);
+    revision_times_fini(&backup_times);
+    revision_times_fini(&cluster_times);
+}
+
 /* Replaces restore->undo with a new plan for `request`, and waits until it is complete. */
 static int run_planner(struct restore *restore, const struct undo_request *request)
 {
@@ -187,6 +271,9 @@ static int run_planner(struct restore *restore, const struct undo_request *reque
     restore->is_done = false;
     undo_plan(restore->undo, restore_on_done, restore);
     ctl__wait(ctl, &restore->is_done);
+    if (undo_summary(restore->undo)->deletions.count > 1) {
+        print_deletions(restore, &undo_summary(restore->undo)->deletions);
+    }
     if (undo_error(restore->undo) != NULL) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(undo_error(restore->undo)));
     }
@@ -559,6 +646,7 @@ const struct command ctl__undelete_command = {
     .summary = "Restores a deleted key, prefix or Kubernetes namespace",
     .example = "etcdctl undelete greeting\n"
                "etcdctl undelete config/ --prefix --dry-run\n"
+               "etcdctl undelete config/ --prefix --at '10 minutes ago'\n"
                "etcdctl undelete --namespace shop --backup /var/lib/etcd-backup",
     .long_text = undelete_long,
     FLAGS(undelete_flags),

@@ -130,6 +130,20 @@ static bool list_change(void *ctx, const struct plan_change *change)
     return ++listing->count < LISTED_MAX && json->out->len < LISTED_BYTES_MAX;
 }
 
+static void list_deletions(const struct deletions *deletions, struct json_writer *json)
+{
+    json_open_array(json, "deletions");
+    for (size_t i = 0; i < deletions->count; i++) {
+        json_open_object(json, nullptr);
+        json_put_quoted_i64(json, "revision", deletions->rows[i].revision);
+        json_put_quoted_i64(json, "last_revision", deletions->rows[i].last_revision);
+        json_put_u64(json, "keys", deletions->rows[i].keys);
+        json_put_u64(json, "leased", deletions->rows[i].leased);
+        json_close(json);
+    }
+    json_close(json);
+}
+
 /* Responds to a preview with the plan, and keeps the plan under a random ID if it can be applied. */
 static void ui_undo_on_plan(void *ctx)
 {
@@ -138,11 +152,19 @@ static void ui_undo_on_plan(void *ctx)
     uint64_t total = plan_counts_total(&summary->plan->counts);
     struct buf out = {0};
     struct errbuf why;
-    if (undo_error(slot->undo) != NULL) {
-        fail_slot(slot, GRPC_FAILED_PRECONDITION, undo_error(slot->undo));
+    const char *error = undo_error(slot->undo);
+    if (error != NULL && summary->deletions.count <= 1) {
+        fail_slot(slot, GRPC_FAILED_PRECONDITION, error);
         return;
     }
     struct json_writer json = json_begin_object(&out, JSON_ESCAPE_GO);
+    list_deletions(&summary->deletions, &json);
+    if (error != NULL) {
+        json_put_str(&json, "error", error);
+        respond(slot, &json);
+        release_slot(slot);
+        return;
+    }
     struct listing listing = {.json = &json};
     if (total > 0 && !undo_is_refused(slot->undo)) {
         slot->id =
@@ -150,7 +172,6 @@ static void ui_undo_on_plan(void *ctx)
         json_put_str(&json, "plan", slot->id);
     }
     json_put_bool(&json, "refused", undo_is_refused(slot->undo));
-    json_put_quoted_i64(&json, "before_last_deletion", summary->before_last_deletion);
     json_put_quoted_i64(&json, "revision", summary->revision);
     json_open_object(&json, "counts");
     append_counts(&summary->plan->counts, &json);

@@ -15,8 +15,9 @@
  *
  *   -> {"plan": "ID",                      absent if there is nothing to write, or if it is refused
  *       "refused": false,                  true: it has omissions that the request does not accept
- *       "before_last_deletion": "8",       the revision that undoes only the last deletion, or "0"
- *       "revision": "123",                 of the restored state; "0": each key's last value
+ *       "deletions": [{"revision": "8", "last_revision": "8", "keys": N, "leased": N}, ...],
+ *                                          of a prefix without a state (programs/undo/deletions.h)
+ *       "revision": "123",                 of the restored state; "0": that before the deletion
  *       "counts": {"create": N, "update": N, "delete": N, "unchanged": N, "skipped": N},
  *       "changes": [{"action": "create" | "update" | "delete", "key": BASE64,
  *                    "from_revision": "7",       mod_revision of the value to write; "0" for delete
@@ -26,7 +27,8 @@
  *       "more": N,                         changes that the list omits; it has at most 1,000
  *       "remarks": [{"omission": false, "text": "Sentence."}, ...]}   to be shown before the user confirms
  *
- * "skipped" counts keys that are left out; the remarks give the reasons.
+ * "skipped" counts keys that are left out; the remarks give the reasons. With several deletions there is no plan: the
+ * response has "deletions" and "error", and the user has to choose a state.
  *
  * POST /ui/undo/apply needs --write. It writes exactly the previewed plan, once. Each write is
  * guarded, so a key that has changed since the preview stops it. A namespace takes some seconds.

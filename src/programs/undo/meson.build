@@ -2,6 +2,7 @@ undo_lib = static_library('undo', files(
   'apply.c',
   'change_feed.c',
   'cursor.c',
+  'deletions.c',
   'kube_object.c',
   'object_graph.c',
   'plan_keys.c',

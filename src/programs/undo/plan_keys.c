@@ -13,7 +13,8 @@
  * 3. sort_step waits for that feed, and sorts the deletions by key.
  * 4. merge_step plans one key per call. If a value to undelete is a Kubernetes object with a deletionTimestamp,
  *    search_step looks for its last intact version, the one without, by reading the key at earlier revisions.
- * 5. finish_plan adds the final remarks, and has the quotas checked. */
+ * 5. deletions_step lists the deletions of a prefix's missing keys. If there are several, the user has to choose.
+ * 6. finish_plan adds the final remarks, and has the quotas checked. */
 #include "programs/undo/undo_priv.h"
 
 #include "programs/spool/sorter.h"
@@ -43,8 +44,10 @@ struct key_planner {
     struct buf value;
     uint64_t old_count;     /* the old values that were read */
     uint64_t current_count; /* the target's keys that were read */
-    int64_t first_deletion; /* the range of the deletions that the plan undoes */
-    int64_t last_deletion;
+    int64_t last_deletion;  /* of the keys that the target lacks */
+    /* For a prefix without a revision: an entry for each of those keys. Its key is the deletion's revision as be64
+     * and a byte for its source, and its number is the key's lease. */
+    struct sorter *missing;
     /* the revisions that neither the backup nor the target's history covers */
     struct undo_hole hole;
     /* The search for the last intact version. The revisions in [low, high) are still to be examined. */
@@ -97,7 +100,7 @@ static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row
     char now[LEASE_TEXT_MAX];
     if (!undo->request.is_prefix && current == NULL) {
         return undo__fail(undo,
-                          "%s was %s, and would never expire if it were restored. To restore it "
+                          "%s was %s, so it may be a lock that was released. To restore it "
                           "anyway, %s",
                           undo__show(key).text, describe_lease(old, then),
                           undo->options.wording->include_leased);
@@ -116,17 +119,10 @@ static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row
     return true;
 }
 
-/* Plans to create the key with its old value, and extends the range of undone deletions. */
 static bool add_create(struct undo *undo)
 {
-    struct key_planner *keys = undo->keys;
-    struct plan_change change = undo__change(undo, &keys->old, NULL);
-    int64_t deletion = keys->deleted_at;
-    keys->has_old = false;
-    if (deletion != 0 && (keys->first_deletion == 0 || deletion < keys->first_deletion)) {
-        keys->first_deletion = deletion;
-    }
-    keys->last_deletion = MAX(deletion, keys->last_deletion);
+    struct plan_change change = undo__change(undo, &undo->keys->old, NULL);
+    undo->keys->has_old = false;
     return undo__add(undo, &change);
 }
 
@@ -137,6 +133,9 @@ static bool end_search(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
     struct undo_text key = undo__show(keys->old.key);
+    if (!undo__look_up_lease(undo, &keys->old)) {
+        return false;
+    }
     undo->step = merge_step;
     if (keys->has_intact_version && has_other_lease(undo, &keys->old, NULL)) {
         keys->has_old = false;
@@ -184,7 +183,8 @@ static bool start_probe(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
     if (keys->low >= keys->high) {
-        return end_search(undo);
+        undo->step = end_search;
+        return true;
     }
     int64_t revision = keys->probe_count++ < LINEAR_PROBES
                            ? keys->high - 1
@@ -328,7 +328,7 @@ static void report_hole(struct undo *undo)
                  hole->until, wording->use_backup, wording->select_state, example);
 }
 
-/* Ends the merge: fails if there is nothing to restore, adds the final remarks, and continues with the quota check. */
+/* Fails if there is nothing to restore, adds the final remarks, and continues with the quota check. */
 static bool finish_plan(struct undo *undo)
 {
     const struct key_planner *keys = undo->keys;
@@ -346,20 +346,74 @@ static bool finish_plan(struct undo *undo)
                      "change the skipped ones too, %s.",
                      wording->include_leased);
     }
-    if (request->is_prefix && keys->last_deletion > 0 &&
-        (keys->first_deletion != keys->last_deletion || keys->hole.until > 0)) {
-        undo->summary.before_last_deletion = keys->last_deletion - 1;
-    }
-    if (keys->first_deletion != keys->last_deletion && keys->hole.until == 0) {
-        undo__remark(undo, TOPIC_NOTE,
-                     "These keys were deleted at different revisions, from %" PRId64 " to %" PRId64
-                     ". To restore the keys of a single point in time, %s: %s%" PRId64
-                     " undoes only the last deletion.",
-                     keys->first_deletion, keys->last_deletion, wording->select_state,
-                     wording->revision, keys->last_deletion - 1);
-    }
     report_hole(undo);
     return undo__check_quotas(undo);
+}
+
+static bool deletions_step(struct undo *undo)
+{
+    struct deletions *deletions = &undo->summary.deletions;
+    struct spool_entry entry;
+    struct errbuf why;
+    enum err err = sorter_next(undo->keys->missing, &entry, &why);
+    if (err == ERR_OK) {
+        deletions_add(deletions, (int64_t)get_be64(entry.key.data), entry.key.data[8],
+                      entry.number != 0);
+        return true;
+    }
+    if (err != ERR_EOF) {
+        return undo__fail_spool(undo, err, &why);
+    }
+    if (deletions->count <= 1) {
+        return finish_plan(undo);
+    }
+    const struct undo_hole *hole = &undo->keys->hole;
+    return undo__fail(
+        undo,
+        "the keys were deleted at different revisions, so nothing was changed. Choose "
+        "from which deletion on to undo: the missing keys come back as they were just before it%s",
+        hole->until == 0 ? ""
+        : undo__reads_backup(undo)
+            ? arena_printf(&undo->arena,
+                           ". The backup lacks changes between revisions %" PRId64 " and %" PRId64,
+                           hole->from, hole->until)
+            : arena_printf(&undo->arena,
+                           ". Those up to revision %" PRId64 " are compacted: for them, %s",
+                           hole->until, undo->options.wording->use_backup));
+}
+
+static bool end_merge(struct undo *undo)
+{
+    struct errbuf why;
+    if (undo->keys->missing == NULL) {
+        return finish_plan(undo);
+    }
+    undo->step = deletions_step;
+    enum err err = sorter_finish(undo->keys->missing, &why);
+    return err == ERR_OK || undo__fail_spool(undo, err, &why);
+}
+
+/* Records the deletion of keys->old, which the target lacks. Returns false on failure. */
+static bool note_missing(struct undo *undo)
+{
+    struct key_planner *keys = undo->keys;
+    int64_t revision = keys->deleted_at;
+    uint8_t order[9];
+    struct errbuf why;
+    keys->last_deletion = MAX(revision, keys->last_deletion);
+    order[8] = keys->is_from_target || !undo__reads_backup(undo) ? DELETION_IN_CLUSTER
+                                                                 : DELETION_IN_BACKUP;
+    if (revision == 0) {
+        /* A key that was deleted during a gap is still among the backup's newest ones. */
+        bool predates_gap = keys->old.mod_revision < undo->options.gaps_until;
+        revision = (predates_gap ? undo->options.gaps_from : undo->backup_end) + 1;
+        order[8] = DELETION_UNRECORDED;
+    }
+    put_be64(order, (uint64_t)revision);
+    const struct spool_entry entry = {.key = slice_of(order, sizeof(order)),
+                                      .number = keys->old.lease};
+    enum err err = keys->missing == NULL ? ERR_OK : sorter_add(keys->missing, &entry, &why);
+    return err == ERR_OK || undo__fail_spool(undo, err, &why);
 }
 
 /* Plans the undelete of keys->old. `current` is the same key in the target, or NULL. */
@@ -370,6 +424,9 @@ static bool plan_undelete(struct undo *undo, const struct kv_row *current)
         keys->has_old = false;
         undo->summary.unchanged++;
         return true;
+    }
+    if (!note_missing(undo)) {
+        return false;
     }
     if (has_other_lease(undo, &keys->old, NULL)) {
         keys->has_old = false;
@@ -392,8 +449,8 @@ static bool plan_revert(struct undo *undo, const struct kv_row *current)
     struct plan_change change = undo__change(undo, &keys->old, current);
     keys->has_old = false;
     /* A single key is written even if it has the value, as a put would do. */
-    bool is_unchanged =
-        undo->request.is_prefix && current != NULL && slice_eq(current->value, change.value);
+    bool is_unchanged = undo->request.is_prefix && current != NULL &&
+                        slice_eq(current->value, change.value) && change.lease == 0;
     if (has_other_lease(undo, &keys->old, current) && !is_unchanged) {
         return skip_leased(undo, change.key, &keys->old, current);
     }
@@ -441,6 +498,9 @@ static bool merge_step(struct undo *undo)
     if ((!keys->has_old && !load_old(undo)) || !undo__peek(undo, &undo->current, &current)) {
         return false;
     }
+    if (keys->has_old && !undo__look_up_lease(undo, &keys->old)) {
+        return false;
+    }
     if (keys->has_old && skip_if_limit_or_quota(undo, keys->old.key)) {
         keys->has_old = false;
         keys->old_count--;
@@ -463,7 +523,7 @@ static bool merge_step(struct undo *undo)
     /* After the last old value, only a revert continues, to delete newer keys. If it had no old value at all, it
      * fails instead of deleting everything. */
     if (!keys->has_old && (current == NULL || !is_revert || keys->old_count == 0)) {
-        return finish_plan(undo);
+        return end_merge(undo);
     }
     if (is_revert && has_other_lease(undo, NULL, current)) {
         return skip_leased(undo, current->key, NULL, current);
@@ -573,6 +633,7 @@ bool undo__plan_keys(struct undo *undo)
         return start_merge(undo);
     }
     undo->keys->deletions = sorter_new(&undo->options.spool);
+    undo->keys->missing = request->is_prefix ? sorter_new(&undo->options.spool) : NULL;
     undo__start_feed(undo, request->key, request->is_prefix, keys_on_change);
     undo->step = history_step;
     return true;
@@ -583,6 +644,7 @@ void undo__free_keys(struct undo *undo)
     struct key_planner *keys = undo->keys;
     if (keys != NULL) {
         sorter_free(&keys->deletions);
+        sorter_free(&keys->missing);
         cursor_fini(&keys->probe);
         buf_fini(&keys->key);
         buf_fini(&keys->value);

@@ -441,7 +441,7 @@ static bool object_step(struct undo *undo)
         undo->step = definition_step;
         return true;
     }
-    if (!undo__peek(undo, &undo->current, &current)) {
+    if (!undo__peek(undo, &undo->current, &current) || !undo__look_up_lease(undo, old)) {
         return false;
     }
     int order = current == NULL ? -1 : slice_cmp(old->key, current->key);
@@ -512,6 +512,9 @@ static bool old_namespace_step(struct undo *undo)
         return undo__fail(undo, "namespace %s %s at revision %" PRId64, name_of(undo).text,
                           old == NULL ? "did not exist" : "was already terminating",
                           undo->summary.revision);
+    }
+    if (!undo__look_up_lease(undo, old)) {
+        return false;
     }
     if (planner->is_terminating) {
         undo__remark(

@@ -131,6 +131,7 @@ void undo__resume(void *ctx)
 static void stop_reading(struct undo *undo)
 {
     change_feed_free(&undo->feed);
+    client_rpc_abort(&undo->lease_rpc);
     cursor_fini(&undo->old);
     cursor_fini(&undo->current);
     cursor_init(&undo->old, undo__resume, undo);
@@ -266,15 +267,54 @@ struct undo_hole undo__hole(const struct undo *undo)
 
 /* ---- the plan --------------------------------------------------------------------------------- */
 
+static void undo_on_lease(void *ctx, const struct client_result *result, void *reply)
+{
+    struct undo *undo = ctx;
+    const Etcdserverpb__LeaseTimeToLiveResponse *lease = reply;
+    undo->lease_rpc = NULL;
+    if (lease == NULL && result->type != STATUS_LEASE_NOT_FOUND) {
+        undo__fail(undo, "cannot look up lease %016" PRIx64 ": %s", (uint64_t)undo->wanted_lease,
+                   result->error);
+        return;
+    }
+    /* A TTL of 0 is the lease's last second. */
+    undo->leases[(uint64_t)undo->wanted_lease % KNOWN_LEASES] = (struct known_lease){
+        .id = undo->wanted_lease, .is_alive = lease != NULL && lease->ttl >= 0};
+    undo__resume(undo);
+}
+
+bool undo__look_up_lease(struct undo *undo, const struct kv_row *old)
+{
+    const struct undo_store *target = &undo->options.target;
+    if (!undo->request.includes_leased || old->lease == 0 ||
+        undo->leases[(uint64_t)old->lease % KNOWN_LEASES].id == old->lease) {
+        return true;
+    }
+    if (undo->lease_rpc == NULL) {
+        Etcdserverpb__LeaseTimeToLiveRequest request =
+            ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+        request.id = undo->wanted_lease = old->lease;
+        undo->lease_rpc = client_rpc_start(target->client, METHOD_LEASE_TIME_TO_LIVE, &request,
+                                           undo_store_deadline(target), undo_on_lease, undo);
+    }
+    return false;
+}
+
 struct plan_change undo__change(const struct undo *undo, const struct kv_row *old,
                                 const struct kv_row *current)
 {
     int64_t revision =
         undo->summary.target_revision + 1 + (int64_t)(undo->plan.spool.count / PLAN_TXN_KEYS_MAX);
-    struct plan_change change = plan_put(old->key, old->value, 0, current, revision);
+    const struct known_lease *known = &undo->leases[(uint64_t)old->lease % KNOWN_LEASES];
+    int64_t current_lease = current == NULL ? 0 : current->lease;
+    bool wants_lease =
+        undo->request.includes_leased && old->lease != 0 && old->lease != current_lease;
+    ASSERT(!wants_lease || known->id == old->lease);
+    struct plan_change change = plan_put(
+        old->key, old->value, wants_lease && known->is_alive ? old->lease : 0, current, revision);
     change.origin = old->mod_revision;
     change.create_revision = old->create_revision;
-    change.loses_lease = old->lease != 0 && (current == NULL || current->lease == 0);
+    change.loses_lease = old->lease != 0 && current_lease == 0 && change.lease == 0;
     return change;
 }
 

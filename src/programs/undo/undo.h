@@ -23,6 +23,7 @@
 
 #include "programs/apply/applier.h"
 #include "programs/undo/cursor.h"
+#include "programs/undo/deletions.h"
 
 #define UNDO_BACKUP_HINT "use --backup with the directory of `etcdctl backup run`"
 #define UNDO_ETCD_PREFIX "/registry" /* the default of kube-apiserver's --etcd-prefix */
@@ -41,11 +42,12 @@ struct undo_request {
     struct slice key; /* or the name of the namespace */
     bool is_prefix;
     struct slice etcd_prefix; /* for a namespace: see undo_etcd_prefix() */
-    /* The state to restore, which UNDO_REVERT requires. 0 selects the last value of each deleted
-     * key, or the revision before the namespace's deletion began. */
+    /* The state to restore, which UNDO_REVERT requires. 0 selects the state before the deletion: the last one of a
+     * key or a namespace, or the only one of the keys that a prefix lacks. If those have several, planning fails. */
     int64_t revision;
     /* A lease marks a key as owned by a running process, such as the holder of a lock. Unless this
-     * is set, a key is skipped if its lease is not the one that it had in the restored state. */
+     * is set, a key is skipped if its lease is not the one that it had in the restored state. If it
+     * is set, the key gets that lease back, provided that the lease is still alive. */
     bool includes_leased;
     bool accepts_partial; /* Apply the plan even if it has omissions. */
 };
@@ -77,8 +79,9 @@ struct undo_summary {
     const struct plan *plan; /* A change's origin is the mod_revision of its value. */
     uint64_t unchanged;
     uint64_t skipped; /* keys that the plan leaves out, for reasons that the remarks give */
-    /* Without a revision: the one that undoes only the last deletion of a prefix; 0: it would change nothing. */
-    int64_t before_last_deletion;
+    /* For a prefix without a revision: the last deletions of its missing keys, including the skipped ones. With more
+     * than one row, planning has failed, and the user has to choose a revision. */
+    struct deletions deletions;
     bool needs_no_backup; /* UNDO_LOCATE: `revision` is one of the target's own history. */
 };
 

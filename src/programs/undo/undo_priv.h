@@ -32,6 +32,14 @@ enum undo_topic {
     TOPIC_COUNT,
 };
 
+/* The keys of one lease are rarely adjacent, so this many look-ups are remembered. */
+#define KNOWN_LEASES 256
+
+struct known_lease {
+    int64_t id; /* 0: the slot is empty */
+    bool is_alive;
+};
+
 /* Changes after revision `from`, up to `until`, may be in neither the backup nor the target's history. */
 struct undo_hole {
     int64_t from;
@@ -61,6 +69,9 @@ struct undo {
     size_t remarks_taken;
     bool has_omission;
     uint64_t topic_counts[TOPIC_COUNT];
+    struct known_lease leases[KNOWN_LEASES]; /* indexed by the ID's remainder */
+    struct client_rpc *lease_rpc;
+    int64_t wanted_lease; /* of that call */
     struct key_planner *keys;
     struct namespace_planner *namespace;
     struct applier *applier;
@@ -97,7 +108,10 @@ struct undo_text undo__show(struct slice bytes);
 __attribute__((format(printf, 3, 4))) void undo__remark(struct undo *undo, enum undo_topic topic,
                                                         const char *format, ...);
 
-/* Returns the change that gives a key the old row's value; `current` is NULL for an absent key. */
+/* Finds out whether the old row's lease is alive, if that matters. Returns false if the step has to wait. */
+bool undo__look_up_lease(struct undo *undo, const struct kv_row *old);
+/* Returns the change that gives a key the old row's value and lease; `current` is NULL for an absent key. That lease
+ * must have been looked up. */
 struct plan_change undo__change(const struct undo *undo, const struct kv_row *old,
                                 const struct kv_row *current);
 /* Appends a change to the plan, and notes a lost lease. Returns false on failure. */

@@ -13,8 +13,9 @@ import termios
 import threading
 import types
 
-from harness import ETCDCTL, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
+from harness import ETCD, ETCDCTL, Server, binaries, contains, ctl, equal, if_official, pick_seed, run, scratch, test
 from faster import Faster
+from grpc_proxy import Proxy
 
 PRUNE = ("--prune=k/", "--max-deletes=1000")
 
@@ -209,6 +210,35 @@ def low_server_limits_are_met_and_an_oversized_value_changes_nothing():
         equal(load(server, lines_of(keys), *PRUNE), (0, "29 created, 0 updated, 12 deleted, 0 unchanged\n", ""), binary)
         equal(state(server)[0], keys)
         server.stop()
+
+
+@test
+def the_check_of_the_largest_put_accepts_what_can_be_written():
+    server = Server(flags=["--max-request-bytes=4000"]).start()
+
+    def fits(keys):
+        set_state(server, {})
+        return load(server, lines_of(keys))[0] == 0
+    # A single put is not checked first. The size of a request's ID varies.
+    size = next(size for size in range(3980, 3900, -2) if fits({b"k/1": b"x" * size})) - 4
+    equal(fits({b"k/1": b"x" * size, b"k/2": b"v"}), True)
+    server.stop()
+
+
+@test
+def errors_keep_their_meaning_behind_a_proxy():
+    server = Server(flags=["--max-txn-ops=5", "--max-request-bytes=8000"]).start()
+    ctl(server, "quota", "set", "k/", "--max-keys=30")
+    for binary in (ETCD, *if_official("3.7")):
+        proxy = Proxy([server], binary=binary).start()
+        for name in b"k/a", b"k/b":
+            equal(load(proxy, lines_of(numbered(name, 30, b"x" * 3000)), *PRUNE)[0], 0, binary)
+        before = state(server)
+        for keys in {b"k/more": b"v"}, {b"large": b"x" * 9000}:
+            status, report = outcome(proxy, lines_of(keys))
+            equal((status, report.get("unknown", 0), state(server)), (1, 0, before), report)
+        proxy.kill()
+    server.stop()
 
 
 @test

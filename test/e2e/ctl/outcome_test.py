@@ -142,10 +142,6 @@ def history_since(site, since):
             if site.states[revision].get(key) != site.states[revision - 1].get(key)}
 
 
-def last_values(site):
-    return {key: value for state in site.states.values() for key, value in state.items()}
-
-
 def import_file(site, before):
     path = f"{scratch('input')}/keys.json"
     with open(path, "w", encoding="ascii") as file:
@@ -167,13 +163,13 @@ READERS = {
 WRITERS = {
     "import": lambda site, before: (["import", import_file(site, before), "--prune=app/", BOUND], site.with_holders(site.states[before])),
     "revert": lambda site, before: (["revert", "app/", "--prefix", f"--rev={before}", BOUND, *site.source], site.with_holders(site.states[before])),
-    "undelete": lambda site, before: (["undelete", "app/", "--prefix", *site.source], site.with_holders(last_values(site))),
+    "undelete": lambda site, before: (["undelete", "app/", "--prefix", f"--rev={before}", *site.source], site.with_holders(site.states[before] | site.now())),
 }
 # The commands that cannot do all of it under a condition. All others must succeed.
 INCOMPLETE = {
     "nothing": "",
     "compaction": "history grep du export revert undelete",
-    "gap": "history grep du export undelete",
+    "gap": "history grep du export",
     "leases": "",
     "quota": "undelete",
     "small quota": "import revert undelete",
@@ -381,7 +377,7 @@ def a_backup_is_not_complete_for_a_cluster_with_another_history_or_beyond_its_en
     site.client.close()
     site.server.stop()
     empty = Server().start()
-    undelete = ["undelete", "app/", "--prefix", "--other-cluster", *site.source]
+    undelete = ["undelete", "app/new/", "--prefix", "--other-cluster", *site.source]
     status, _, error = ctl(empty, *undelete, check=False)
     equal((status, "The backup lacks changes" in error, ctl(empty, "get", "app/", "--prefix")[1]), (1, True, ""), error)
     for since, wanted in (max(site.states), 0), (max(site.states) + 1, PARTIAL):

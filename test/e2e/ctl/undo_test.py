@@ -4,13 +4,15 @@ import base64
 import json
 import os
 import random
+import shlex
 import signal
 import subprocess
 import threading
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import (ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, long_tier, memory_within, official, pick_seed, run,
+from harness import (BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, long_tier, memory_within, official, pick_seed, run,
                      scratch, test, wait_until)
 import backup_files
 from cluster import Cluster
@@ -48,12 +50,12 @@ def delete(server, key, prefix=False):
     return int(call(server, "kv/deleterange", **(span(key) if prefix else {"key": b64(key)}))["header"]["revision"])
 
 
-def rows(server, prefix=""):
-    return {base64.b64decode(kv["key"]).decode(): kv for kv in call(server, "kv/range", **span(prefix)).get("kvs", [])}
+def rows(server, prefix="", at=0):
+    return {base64.b64decode(kv["key"]).decode(): kv for kv in call(server, "kv/range", **span(prefix), revision=at).get("kvs", [])}
 
 
-def state(server, prefix=""):
-    return {key: base64.b64decode(kv.get("value", "")).decode() for key, kv in rows(server, prefix).items()}
+def state(server, prefix="", at=0):
+    return {key: base64.b64decode(kv.get("value", "")).decode() for key, kv in rows(server, prefix, at).items()}
 
 
 def revision(server):
@@ -72,18 +74,30 @@ def outcome(server, *args):
     return status, json.loads(output)
 
 
+def paste(command):
+    """Runs a suggested command, which has -w json, and returns its outcome."""
+    done = subprocess.run(shlex.split(command), env=os.environ | {"PATH": BUILD}, capture_output=True, text=True, check=False)
+    equal(done.returncode, 0, f"{command}: {done.stderr}")
+    return json.loads(done.stdout)
+
+
 # ---- prefixes --------------------------------------------------------------------------------------------------------
 
 class Model:
     """Every state of the store, and the last value of every key."""
 
     def __init__(self):
-        self.now, self.last, self.states = {}, {}, {}
+        self.now, self.last, self.states, self.deleted_at = {}, {}, {}, {}
 
-    def record(self, server, new):
-        self.now = new
+    def record(self, server, new, at=0):
+        at = at or revision(server)
+        self.deleted_at |= dict.fromkeys(self.now.keys() - new.keys(), at)
+        self.now = self.states[at] = new
         self.last.update(new)
-        self.states[revision(server)] = new
+
+    def deletions(self, prefix):
+        """The number of missing keys by the revision of their last deletion."""
+        return sorted(Counter(at for key, at in self.deleted_at.items() if key.startswith(prefix) and key not in self.now).items())
 
     def expect(self, command, prefix, at):
         """The state after the command, or None if it has nothing to work with."""
@@ -98,7 +112,7 @@ def random_reverts_and_undeletes_agree_with_a_model_within_small_server_limits()
     for binary in (ETCD, *if_official("3.7")):
         dice = random.Random(pick_seed())
         server = Server(binary=binary, flags=["--max-txn-ops=5", "--max-request-bytes=4096"]).start()
-        model, deleted = Model(), set()
+        model = Model()
         for _ in range(300 if IS_LONG else 20):
             for _ in range(dice.randrange(1, 25)):
                 key = dice.choice(("a", "a/", "a/b/", "a0", "b/")) + dice.choice(("", *"0123456"))
@@ -110,13 +124,18 @@ def random_reverts_and_undeletes_agree_with_a_model_within_small_server_limits()
                     is_prefix = dice.random() < 0.3
                     delete(server, key, is_prefix)
                     new = {k: v for k, v in model.now.items() if not (k.startswith(key) if is_prefix else k == key)}
-                deleted |= model.now.keys() - new.keys()
                 model.record(server, new)
             command, prefix = dice.choice(("revert", "undelete")), dice.choice(("", "a", "a/", "a/b/", "b/", "c"))
             at = dice.choice(list(model.states)) if command == "revert" or dice.random() < 0.4 else 0
+            if not at and len(deletions := model.deletions(prefix)) > 1:
+                status, result = outcome(server, command, prefix, "--prefix")
+                equal((status, state(server)), (1, model.now), result)
+                equal(sum(one["keys"] for one in result["deletions"]), sum(count for _, count in deletions))
+                equal([(one["revision"], one["keys"]) for one in result["deletions"][-8:]], deletions[-8:])
+                at = dice.choice(result["deletions"])["revision"] - 1
             words = (command, prefix, "--prefix", *([f"--rev={at}"] if at else []))
             wanted = model.expect(command, prefix, at)
-            if wanted is None or not (at or any(key.startswith(prefix) for key in deleted)):
+            if wanted is None or not (at or any(key.startswith(prefix) for key in model.deleted_at)):
                 contains(refused(server, *words), "prefix")
                 equal(state(server), model.now, words)
                 continue
@@ -129,11 +148,79 @@ def random_reverts_and_undeletes_agree_with_a_model_within_small_server_limits()
             bound = [f"--max-deletes={counts[2]}"] if command == "revert" else []
             contains(ctl(server, *words, *bound)[1], "{} created, {} updated, {} deleted".format(*counts), words)
             equal(state(server), wanted, words)
+            for step in range(before + 1, revision(server)):  # The command takes several transactions.
+                model.record(server, state(server, at=step), step)
             after = rows(server)
             equal({key for key in after if after[key] != untouched.get(key)}, {key for sign, key in changes if sign != "-"})
-            deleted |= model.now.keys() - wanted.keys()
             model.record(server, wanted)
         server.stop()
+
+
+@test
+def several_deletions_are_listed_within_a_bound_and_each_command_undoes_from_its_row_on():
+    prefix = "-it's a/"
+    for binary in (ETCD, *if_official("3.7")):
+        server = Server(binary=binary, flags=["--unsafe-no-fsync"]).start()
+        lease = call(server, "lease/grant", TTL="600")["ID"]
+        keys = {f"{prefix}{group}/{i:02}": "v" for group, count in (("revoked", 1), ("batch", 30), ("folder", 50)) for i in range(count)}
+        put_all(server, keys.items())
+        revoked = delete(server, f"{prefix}revoked/00")
+        for _ in range(10):
+            put(server, "other", "x")
+        batch = min(delete(server, f"{prefix}batch/{i:02}") for i in range(30))
+        folder = delete(server, prefix, True)
+        for i in range(25):
+            put(server, f"{prefix}lock/{i}", "", lease=lease)
+            last = delete(server, f"{prefix}lock/{i}")
+        for flags in (), ("--dry-run",), ("--accept-partial", "--include-leased"):
+            status, output, error = ctl(server, "undelete", "--prefix", *flags, "--", prefix, check=False)
+            equal((status, output, revision(server), len(error.splitlines())), (1, "", last, 22), error)
+        result = json.loads(ctl(server, "undelete", "--prefix", "-w", "json", "--", prefix, check=False)[1])
+        listed = {one["revision"]: one for one in result["deletions"]}
+        equal((result["outcome"], "accept" in result, len(listed)), ("failed", False, 20))
+        equal([sum(one[name] for one in listed.values()) for name in ("keys", "leased")], [106, 25])
+        equal((listed[revoked]["keys"], listed[last]["keys"], "last_revision" in listed[last]), (1, 1, False))
+        assert binary == ETCD or not any("time" in one for one in listed.values())
+        for start, created in (folder, 50), (batch, 30):
+            equal(paste(listed[start]["command"])["created"], created)
+        equal(state(server, prefix), {key: "v" for key in keys if "revoked" not in key})
+        server.stop()
+
+
+@test
+def a_skipped_key_counts_as_deleted_and_gets_its_lease_back_while_that_lives():
+    for binary in (ETCD, *if_official("3.7")):
+        server = Server(binary=binary).start()
+        alive, ended, ending = (call(server, "lease/grant", ID=str(1 + 256 * i), TTL="600")["ID"] for i in range(3))
+        put(server, "app/intended", "v")
+        for name, lease in ("a", alive), ("b", ended), ("c", alive), ("d", ending):
+            put(server, f"app/{name}", f"value {name}", lease=lease)
+        intended, folder = delete(server, "app/intended"), delete(server, "app/", True)
+        call(server, "lease/revoke", ID=ended)
+        status, result = outcome(server, "undelete", "app/", "--prefix")
+        equal((status, [(one["revision"], one["keys"], one["leased"]) for one in result["deletions"]]), (1, [(intended, 1, 0), (folder, 4, 4)]))
+        equal((paste(result["deletions"][1]["command"])["skipped"], state(server)), (4, {}))
+        words = ("undelete", "app/", "--prefix", f"--rev={folder - 1}", "--include-leased")
+        # A key whose lease ends after the plan does not become permanent unannounced.
+        with Faster(server, "value d", lambda at=server, lease=ending: call(at, "lease/revoke", ID=lease)) as way:
+            status, result = outcome(way, *words)
+        equal((status, result["unknown"], state(server)), (1, 0, {}), result)
+        equal([note.split()[0] for note in outcome(server, *words)[1]["notes"]], ["app/b", "app/d"])
+        equal({key: row.get("lease") for key, row in rows(server).items()}, {"app/a": alive, "app/b": None, "app/c": alive, "app/d": None})
+        server.stop()
+
+
+@test
+def a_failed_revert_has_deleted_nothing():
+    server = Server().start()
+    put_all(server, [(f"app/z/{i:03}", f"value {i:03}") for i in range(200)])
+    words = ("revert", "app/", "--prefix", f"--rev={revision(server)}", "--max-deletes=1")
+    delete(server, "app/", True)
+    put(server, "app/new", "v")
+    with Faster(server, "value 128", lambda: put(server, "app/z/199", "theirs")) as way:
+        status, result = outcome(way, *words)
+    equal((status, result["created"], result["not_applied"], state(server, "app/new")), (PARTIAL, 128, 73, {"app/new": "v"}), result)
+    server.stop()
 
 
 @test
@@ -281,7 +368,8 @@ def a_key_whose_lease_has_changed_is_left_alone():
     equal(owned(), {key: before[key] for key in differing if key in before} | {"app/none-absent": ("old", "0")}
           | {f"app/{name}-{name}": ("old", lease) for name, lease in leases.items()})
     ctl(server, "revert", "app/", "--prefix", good, "--include-leased", "--max-deletes=2")
-    equal(state(server), {f"app/{then}-{now}": "old" for then, now in pairs if then != "absent"})
+    equal(owned(), {f"app/{then}-{now}": ("old", leases.get(now, "0") if then == "none" else leases[then])
+                    for then, now in pairs if then != "absent"})
     server.stop()
 
 
@@ -338,8 +426,8 @@ def after_a_compaction_a_prefix_needs_a_revision_or_acceptance():
     with Ui(server.url, "--write") as ui:
         request = {"operation": "undelete", "key": b64("app/"), "prefix": True}
         equal(["plan" in ui.ask("/ui/undo/preview", request | {"accept_partial": flag})[1] for flag in (False, True)], [False, True])
-    for words, wanted, keys in ((("app/", "--prefix", f"--rev={last - 1}"), "complete", "bc"), (("app/b",), "complete", "b"),
-                                (("app/", "--prefix", "--accept-partial"), "partial", "bc")):
+    for words, wanted, keys in ((("app/", "--prefix", f"--rev={last - 1}"), "complete", "bc"),
+                                (("app/", "--prefix", "--accept-partial"), "partial", "bc"), (("app/b",), "complete", "b")):
         status, result = outcome(server, "undelete", *words)
         equal((status, result["outcome"], list(state(server, "app/"))), (0, wanted, [f"app/{name}" for name in keys]))
         delete(server, "app/", True)
@@ -388,6 +476,8 @@ def after_a_compaction_every_command_points_to_the_backup_and_reads_it():
         equal([member["clientURLs"] for member in ui.ask("/v3/cluster/member/list", {})[1]["members"]], [ui.ask("/ui/info")[1]["endpoints"]],
               "the temporary member advertises no other server's address")
         equal([kv["value"] for kv in ui.ask("/v3/kv/range", span(""))[1]["kvs"]], [b64("1"), b64("22")])
+    recorded, unrecorded = outcome(server, "undelete", "app/", "--prefix", "--backup", folder)[1]["deletions"]
+    equal((unrecorded["after_revision"], paste(unrecorded["command"])["created"]), (recorded["revision"], 1))
     contains(ctl(server, "undelete", "app/", "--prefix", "--backup", folder, "--accept-partial")[2], "may be missing or outdated")
     equal(state(server, "app/"), {"app/a": "changed", "app/b": "22"})
     ctl(server, "revert", "", "--prefix", f"--rev={then}", "--backup", folder, "--max-deletes=1")
@@ -407,11 +497,13 @@ def the_clusters_history_completes_a_backup_and_an_uncertain_value_is_refused():
         backup_files.add_changes(folder, server, 1, recorded + 1, cluster=backup_files.cluster_of(server))
         ctl(server, "compaction", "--physical", str(recorded + 1))
         put_all(server, [("app/a", "last"), ("app/d", "last")])
-        delete(server, "app/", True)
+        later = delete(server, "app/", True)
         if has_gap:
             backup_files.add_snapshot(folder, server)
-        status, result = outcome(server, "undelete", "app/", "--prefix", "--backup", folder, *["--accept-partial"] * has_gap)
-        equal((status, result["outcome"], result["skipped"]), (0, "partial" if has_gap else "complete", 1), result)
+        status, result = outcome(server, "undelete", "app/", "--prefix", "--backup", folder)
+        equal((status, [(one["revision"], one["keys"]) for one in result["deletions"]]), (1, [(recorded, 3), (later, 2)]), result)
+        equal("The backup lacks changes" in result["error"], has_gap)
+        equal([paste(one["command"])["skipped"] for one in reversed(result["deletions"])], [0, 1])
         equal(state(server), {"app/a": "last", "app/b": "old", "app/c": "old", "app/d": "last"})
 
         put(server, "app/b", "unrecorded")
@@ -420,10 +512,12 @@ def the_clusters_history_completes_a_backup_and_an_uncertain_value_is_refused():
         if has_gap:
             backup_files.add_snapshot(folder, server)
         delete(server, "app/c")
-        for words in (("app/b",), ("app/", "--prefix")):
+        for words in (("app/b",), ("app/b", "--prefix")):
             status, result = outcome(server, "undelete", *words, "--backup", folder)
             equal((status, list(state(server))), (1, ["app/a", "app/d"]), result)
             contains(result["omissions"][-1], "outdated")
+        for one in outcome(server, "undelete", "app/", "--prefix", "--backup", folder, "--dry-run")[1]["deletions"]:
+            paste(one["command"])
         ctl(server, "undelete", "app/c", "--backup", folder)
         equal(state(server, "app/c"), {"app/c": "last"})
         server.stop()

@@ -137,9 +137,9 @@ def a_revert_leaves_the_leader_key_alone_unless_it_includes_leased_keys():
         equal(site.get("leader"), "one")
 
         wait_until(lambda: not site.get("leader"), "the expiry of the lease")
-        site.run(f"etcdctl undelete {PREFIX} --prefix")
+        site.run(f"etcdctl undelete {PREFIX} --prefix --rev {before}")
         equal(site.get("leader"), "")
-        site.run(f"etcdctl undelete {PREFIX} --prefix --include-leased")
+        site.run(f"etcdctl undelete {PREFIX}leader --include-leased")
         site.start(site.two, REPLICA)
         time.sleep(1.5 * TTL_SECONDS)
         equal((site.get("leader"), site.two.is_running_as(REPLICA)), ("one", True))

@@ -398,9 +398,7 @@ def a_throttled_watch_is_not_taken_for_the_end_of_the_history():
         client.kv("Put", put_request(b"k%d" % i, b"x" * 100000))
         client.kv("DeleteRange", delete_request(b"k%d" % i))
     ctl(server, "limit", "set", "default", "--read-bytes-per-second=30000")
-    equal(ctl(server, "undelete", "k", "--prefix", check=False)[0], 0)
-    ctl(server, "limit", "del", "default")
-    equal(len(ctl(server, "get", "k", "--prefix", "--keys-only")[1].split()), 5)
+    equal(len(json.loads(ctl(server, "undelete", "k", "--prefix", "-w", "json", check=False)[1])["deletions"]), 5)
 
 
 @test

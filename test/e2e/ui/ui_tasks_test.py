@@ -20,6 +20,12 @@ def titles(browser, selector):
     return browser.script("return [...document.querySelectorAll(arguments[0])].map((element) => element.title)", selector)
 
 
+def deletions(browser):
+    """Returns the numbers of keys and of leased keys in each row of the undo dialog's list."""
+    browser.find("dialog tbody tr")
+    return browser.script("return [...document.querySelectorAll('dialog tbody tr')].map(({cells}) => [cells[2].innerText, cells[3].innerText])")
+
+
 @test
 def names_and_values_are_searched():
     server, browser = shared()
@@ -138,6 +144,7 @@ def a_prefix_is_undeleted_and_reverted_after_a_preview():
     call(server, "kv/deleterange", key=encoded("undo/plain"))
     browser.go("#/folder/undo%2F")
     browser.click(".panel button", "Undelete")
+    browser.click("dialog tbody tr:first-child button", "Undo from here")
     browser.shows("1 skipped", "dialog")
     browser.find('dialog [type="checkbox"]').click()
     browser.click("dialog button", "Preview")
@@ -173,10 +180,18 @@ def undoing_the_deletion_of_a_folder_restores_only_what_it_has_deleted():
         put(server, f"regret/{name}", "v")
     call(server, "kv/deleterange", key=encoded("regret/earlier"))
     browser.open(page, "#/folder/regret%2F")
+    browser.click(".panel button", "Undelete")
+    browser.find('dialog [name="name"]').send_keys("none/\n")
+    browser.shows("no deleted key", "dialog .error")
+    equal("That revision" in browser.text("dialog"), False, "advice follows the type of an error, not its words")
+    browser.click("dialog button", "Close")
     browser.click(".panel button", "Delete folder")
     browser.click("dialog button", "Delete")
     browser.shows("Deleted 2 keys")
-    browser.click(".panel button", "Undelete")
+    browser.click(".side button", "Undo")
+    equal(deletions(browser), [["1", "0"], ["2", "0"]])
+    browser.check(allowed="status of 400")
+    browser.click("dialog tbody tr:last-child button", "Undo from here")
     browser.shows("2 to create", "dialog")
     browser.click("dialog button", "Undelete")
     browser.shows("2 created", "dialog")
@@ -188,12 +203,13 @@ def undoing_the_deletion_of_a_folder_restores_only_what_it_has_deleted():
     browser.click("dialog button", "Preview")
     browser.shows("is compacted", "dialog .error")
     equal(("--" in browser.text("dialog"), "Undelete" in browser.text("dialog .actions")), (False, False), browser.text("dialog"))
+    equal(deletions(browser), [["1", "0"]])
     browser.find('dialog [name="partial"]').click()
     browser.click("dialog button", "Preview")
     browser.click("dialog button", "Undelete")
     browser.shows("1 created", "dialog")
 
-    # Leased keys split this deletion into several transactions, and the undo starts from another panel.
+    # Leased keys split this deletion into several transactions, and the undo starts after a reload.
     call(server, "lease/grant", ID="7", TTL="600")
     for i in range(140):
         call(server, "kv/put", key=encoded(f"split/{i:03}"), lease=str(7 * (i % 2)))
@@ -203,11 +219,31 @@ def undoing_the_deletion_of_a_folder_restores_only_what_it_has_deleted():
     browser.click(".panel button", "Delete folder")
     browser.click("dialog button", "Delete")
     browser.shows("Deleted 70 keys")
-    for folder, text in (("regret", "2 keys have"), ("split", "70 keys have")):
-        browser.driver.execute_script(f"location.hash = '#/folder/{folder}%2F'")
-        browser.shows(text)
+    browser.driver.refresh()
     browser.click(".panel button", "Undelete")
+    equal(sum(int(keys) for keys, _ in deletions(browser)), 70)
+    browser.click("dialog tbody tr:first-child button", "Undo from here")
     browser.shows("70 to create", "dialog")
+    browser.click("dialog button", "Close")
+
+    # Keys with a lease count as deleted although they are skipped, and one that expired earlier stays deleted.
+    call(server, "lease/grant", ID="8", TTL="600")
+    for name, lease in ("intended", "0"), ("expired", "8"), ("one", "7"), ("two", "7"):
+        put(server, f"owned/{name}", "v", lease=lease)
+    call(server, "kv/deleterange", key=encoded("owned/intended"))
+    call(server, "lease/revoke", ID="8")
+    call(server, "kv/deleterange", key=encoded("owned/"), range_end=encoded("owned0"))
+    browser.go("#/folder/owned%2F")
+    browser.click(".panel button", "Undelete")
+    equal(deletions(browser), [["1", "0"], ["1", "1"], ["2", "2"]])
+    browser.click("dialog tbody tr:last-child button", "Undo from here")
+    browser.shows("2 skipped", "dialog")
+    browser.find('dialog [type="checkbox"]').click()
+    browser.click("dialog button", "Preview")
+    browser.click("dialog button", "Undelete")
+    browser.shows("2 created", "dialog")
+    equal([(kv["key"], kv["lease"]) for kv in call(server, "kv/range", key=encoded("owned/"), range_end=encoded("owned0"))["kvs"]],
+          [(encoded("owned/one"), "7"), (encoded("owned/two"), "7")])
     page.stop()
     server.stop()
 

@@ -59,12 +59,16 @@ export class ApiError extends Error {
   }
 }
 
+/** @param {string} message of an error @returns {string} */
+export function asSentence(message) {
+  return message.charAt(0).toUpperCase() + message.slice(1) + (/[.!?]$/.test(message) ? '' : '.');
+}
+
 /** @param {any} body of an error response @param {number} status the HTTP status @returns {ApiError} */
 export function toApiError(body, status) {
   const inner = typeof body?.error === 'object' ? body.error : body;
   const message = String(inner?.message ?? inner?.error ?? `HTTP status ${status}`).replace(/^etcdserver: /, '');
-  const sentence = message.charAt(0).toUpperCase() + message.slice(1) + (/[.!?]$/.test(message) ? '' : '.');
-  const apiError = new ApiError(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2), ADVICE[inner?.type]);
+  const apiError = new ApiError(asSentence(message), Number(inner?.code ?? inner?.grpc_code ?? 2), ADVICE[inner?.type]);
   apiError.type = inner?.type ?? '';
   apiError.findings = body?.diagnosis?.findings ?? [];
   return apiError;

@@ -77,7 +77,6 @@ export function confirmRename(entry, onDone) {
 export async function confirmDeleteFolder(prefix, onDone) {
   let census = await countFolder(prefix);
   let deletedSoFar = 0;
-  let beforeAll = 0;
   const prompt = h('p', {});
   const skipping = h('p', {});
   const include = h('input', { type: 'checkbox', change: () => draw() });
@@ -92,9 +91,8 @@ export async function confirmDeleteFolder(prefix, onDone) {
   draw();
   confirm([prompt, skipping, option], 'Delete', async () => {
     const kept = skipped();
-    const { deleted, isComplete, before } = await deleteCounted(census, include.checked, beforeAll);
+    const { deleted, isComplete } = await deleteCounted(census, include.checked);
     deletedSoFar += deleted;
-    beforeAll = before;
     if (isComplete) {
       onDone(deletedSoFar, kept);
       return;

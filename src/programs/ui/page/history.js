@@ -7,9 +7,9 @@ import { ApiError, UNAVAILABLE } from './api.js';
 import { diffView } from './diff.js';
 import { errorBox, h, patch, replace } from './dom.js';
 import { Follower } from './follow.js';
-import { size, zonedTime } from './show.js';
+import { size } from './show.js';
 import { firstRevision, get, peek } from './store.js';
-import { forgetTimes, timeOf } from './times.js';
+import { forgetTimes, timeNode } from './times.js';
 import { valuePreview } from './value.js';
 import { Watch } from './watch.js';
 
@@ -23,18 +23,6 @@ const DIFF_LINES = 24;
 const REPLAY_MS = 500;
 /** A watch that has yet to deliver a known deletion is replaced after this much silence. */
 const STALL_TIMEOUT_MS = 3000;
-
-/** @param {number} revision @returns {HTMLElement} empty unless its time is known */
-function timeNode(revision) {
-  const node = h('time', { class: 'quiet' });
-  void timeOf(revision).then((time) => {
-    if (time) {
-      node.setAttribute('datetime', time.toISOString());
-      node.textContent = zonedTime(time);
-    }
-  });
-  return node;
-}
 
 export class History {
   /**

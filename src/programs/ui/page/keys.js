@@ -193,9 +193,10 @@ export class KeysView {
     editor.focus();
   }
 
-  /** Opens the undo dialog for keys that the tree no longer shows. */
+  /** Opens the undo dialog for the key or folder of the panel, which the tree may no longer show, or else for the typed prefix. */
   undo() {
-    new UndoDialog({ operation: 'undelete', scope: 'prefix', key: this.prefix, revision: this.revision }, () => this.tree.follower?.refresh());
+    const { key, isFolder } = parseRoute(location.hash);
+    new UndoDialog({ operation: 'undelete', scope: key === '' || isFolder ? 'prefix' : 'key', key: key || this.prefix, revision: this.revision }, () => this.tree.follower?.refresh());
   }
 
   onInput() {

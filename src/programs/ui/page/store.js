@@ -250,20 +250,13 @@ export async function takeCensus(folder) {
 }
 
 /**
- * Maps the revision before each transaction of a folder's deletion to the one before its first, so that an undo covers all.
- * @type {Map<number, number>}
- */
-export const deletionStarts = new Map();
-
-/**
  * Deletes a folder within the count that the user has confirmed. Each transaction compares the ranges that it deletes,
  * so it cannot remove a key that was created after the count, or one that has been attached to a lease since.
  * One transaction suffices unless many leased keys split the folder.
- * @param {Census} census @param {boolean} includesLeased @param {number} before from an earlier attempt, or 0
- * @returns {Promise<{deleted: number, isComplete: boolean, before: number}>} it is incomplete if the folder no longer matches the
- *   census; `before` is the revision before the first deletion, or 0
+ * @param {Census} census @param {boolean} includesLeased
+ * @returns {Promise<{deleted: number, isComplete: boolean}>} it is incomplete if the folder no longer matches the census
  */
-export async function deleteCounted(census, includesLeased, before) {
+export async function deleteCounted(census, includesLeased) {
   const ranges = includesLeased ? [census.folder] : census.unleased;
   let deleted = 0;
   for (let i = 0; i < ranges.length; i += RANGES_PER_TXN) {
@@ -277,18 +270,13 @@ export async function deleteCounted(census, includesLeased, before) {
       throw deleted > 0 ? withContext(`Deleted ${counted(deleted, 'key')}; the next transaction failed.`, error) : error;
     });
     if (!response.succeeded) {
-      return { deleted, isComplete: false, before };
+      return { deleted, isComplete: false };
     }
-    const earlier = deleted;
     for (const op of response.responses ?? []) {
       deleted += Number(op.response_delete_range?.deleted ?? 0);
     }
-    if (deleted > earlier) {
-      before ||= Number(response.header.revision) - 1;
-      deletionStarts.set(Number(response.header.revision) - 1, before);
-    }
   }
-  return { deleted, isComplete: true, before };
+  return { deleted, isComplete: true };
 }
 
 /** @typedef {{key: Bytes, isFolder: boolean}} Child a key, or the prefix that all keys of a folder share */

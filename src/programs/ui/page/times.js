@@ -1,6 +1,7 @@
 /** The times of revisions. etcd.c records them; upstream etcd does not, so they are unknown there. */
 import { call, ApiError, UNIMPLEMENTED } from './api.js';
-import { UnverifiedTime } from './show.js';
+import { h } from './dom.js';
+import { UnverifiedTime, zonedTime } from './show.js';
 
 /** @typedef {{times?: string[], revisions?: string[], confirmed?: string[], now?: string}} PointsResponse revisions[i] was current at times[i] */
 /** @typedef {{after: number, last: number, time: Date | null}} Span the revisions in (after, last] share a time */
@@ -63,6 +64,18 @@ export async function timeOf(revision, isWanted = () => true) {
     await queue;
   }
   return findSpan(revision)?.time ?? null;
+}
+
+/** @param {number} revision @returns {HTMLElement} empty unless its time is known */
+export function timeNode(revision) {
+  const node = h('time', { class: 'quiet' });
+  void timeOf(revision).then((time) => {
+    if (time) {
+      node.setAttribute('datetime', time.toISOString());
+      node.textContent = zonedTime(time);
+    }
+  });
+  return node;
 }
 
 /** Empties the cache. After an interruption, the store may have been restored and may reuse revisions. */

@@ -1,17 +1,19 @@
 /** The dialog that previews and applies an undelete or a revert. `etcdctl ui` makes the plans (src/programs/ui/undo.h). */
 import { fromBase64, toBase64 } from './bytes.js';
-import { post } from './api.js';
+import { asSentence, post } from './api.js';
 import { openDialog } from './dialogs.js';
 import { diffView } from './diff.js';
-import { button, errorBox, h, labelled, replace, withDocs } from './dom.js';
+import { button, errorBox, h, labelled, replace, table, withDocs } from './dom.js';
 import { count, counted, keyNodes, keyText, requireKey } from './show.js';
-import { deletionStarts, firstRevision, get } from './store.js';
+import { firstRevision, get } from './store.js';
+import { timeNode } from './times.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{create: number, update: number, delete: number}} Counts */
 /** @typedef {{action: keyof Counts, key: string, from_revision: string, current_revision: string, loses_lease: boolean}} Planned */
 /** @typedef {{omission: boolean, text: string}} Remark */
-/** @typedef {{plan?: string, refused: boolean, before_last_deletion: string, revision: string, counts: Counts & {unchanged: number, skipped: number}, changes: Planned[], more: number, remarks: Remark[]}} Preview */
+/** @typedef {{revision: string, last_revision: string, keys: number, leased: number}} Deletion */
+/** @typedef {{deletions: Deletion[], error?: string, plan?: string, refused: boolean, revision: string, counts: Counts & {unchanged: number, skipped: number}, changes: Planned[], more: number, remarks: Remark[]}} Preview */
 /** @typedef {{complete: boolean, applied: Counts, unknown: number, not_applied: number, too_large?: number, error?: string, remarks: Remark[]}} Applied */
 /** @typedef {{operation: 'undelete' | 'revert', scope: 'key' | 'prefix' | 'namespace', key: Bytes, revision?: number}} UndoTarget */
 
@@ -106,7 +108,7 @@ export class UndoDialog {
     this.dialog.addEventListener('close', () => this.control.abort());
     this.discard();
     if (target.key !== '' && (target.operation === 'undelete' || target.revision)) {
-      void this.preview(true);
+      void this.preview();
     }
   }
 
@@ -135,26 +137,33 @@ export class UndoDialog {
     };
   }
 
-  /** @param {boolean} isFirst The user has not chosen a state yet, and most likely regrets only the last deletion. */
-  async preview(isFirst = false) {
+  /** @param {Deletion[]} deletions @returns {HTMLElement} a table whose buttons preview the state before a deletion */
+  choices(deletions) {
+    return table(['Revision', 'Time', 'Keys', 'With a lease', 'Action'], deletions.map(({ revision, last_revision: last, keys, leased }) => [
+      last === revision ? revision : `${revision} to ${last}`, timeNode(Number(revision)), count(keys), count(leased),
+      button('Undo from here', () => {
+        this.moment.value = String(BigInt(revision) - 1n);
+        void this.preview();
+      })]), 'planned');
+  }
+
+  async preview() {
     this.discard();
     const { signal } = this.control;
     replace(this.result, h('p', { class: 'quiet' }, 'Reading the history …'));
     try {
       /** @type {Preview} */
-      let preview = await post('/ui/undo/preview', this.request(), signal);
-      const isNarrowed = isFirst && Number(preview.before_last_deletion) > 0;
-      if (isNarrowed) {
-        this.moment.value = String(deletionStarts.get(Number(preview.before_last_deletion)) ?? preview.before_last_deletion);
-        preview = await post('/ui/undo/preview', this.request(), signal);
+      const { deletions, error, plan, refused, revision, counts, changes, more, remarks } = await post('/ui/undo/preview', this.request(), signal);
+      if (error) {
+        replace(this.result, h('p', {}, asSentence(error)), this.choices(deletions));
+        return;
       }
-      const { plan, refused, revision, counts, changes, more, remarks } = preview;
       replace(this.result,
         h('p', {}, h('strong', {}, changes.length > 0 ? `${count(counts.create)} to create, ${count(counts.update)} to update, ${count(counts.delete)} to delete` : 'Nothing to write'),
           `; ${count(counts.unchanged)} unchanged`, counts.skipped > 0 && `, ${count(counts.skipped)} skipped`,
           Number(revision) > 0 ? `. State of revision ${revision}.` : '.'),
-        isNarrowed && h('p', { class: 'quiet' }, 'This undoes the last deletion. To restore earlier ones too, enter another revision or none.'),
         remarkNodes(remarks),
+        refused && deletions.length > 0 && this.choices(deletions),
         refused && changes.length > 0 && h('p', {}, 'To write these changes anyway, select "Accept a partial result" and preview again.'),
         h('div', { class: 'planned' }, changes.map((change) => changeRow(change, changes.length === 1)),
           more > 0 && h('p', { class: 'quiet' }, `${counted(more, 'more change')} not listed`)));
