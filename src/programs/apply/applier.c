@@ -71,12 +71,6 @@ struct applier {
     struct item batch[PLAN_TXN_KEYS_MAX];
 };
 
-static mono_ns deadline(const struct applier *applier)
-{
-    const struct applier_options *options = &applier->options;
-    return options->timeout_ns == 0 ? UINT64_MAX : env_now_mono(options->env) + options->timeout_ns;
-}
-
 /* Ends the operation, with a copy of the error unless that is NULL. */
 static void finish(struct applier *applier, const char *error)
 {
@@ -87,7 +81,7 @@ static void finish(struct applier *applier, const char *error)
         }
     }
     applier->is_over = true;
-    timer_start(applier->options.loop, &applier->timer, 0);
+    timer_start(applier->options.store.loop, &applier->timer, 0);
 }
 
 /* ---- batches ---------------------------------------------------------------------------------- */
@@ -253,11 +247,11 @@ static void send_txn(struct applier *applier)
             ops[txn.n_success++] = new_op(arena, at, change);
         }
     }
-    struct client *client = applier->options.client;
-    applier->rpc = is_write ? client_rpc_start(client, METHOD_TXN, &txn, deadline(applier),
-                                               applier_on_txn, applier)
-                            : client_rpc_start_idempotent_txn(client, &txn, deadline(applier),
-                                                              applier_on_txn, applier);
+    struct client *client = applier->options.store.client;
+    mono_ns deadline = store_client_deadline(&applier->options.store);
+    applier->rpc =
+        is_write ? client_rpc_start(client, METHOD_TXN, &txn, deadline, applier_on_txn, applier)
+                 : client_rpc_start_idempotent_txn(client, &txn, deadline, applier_on_txn, applier);
     arena_reset(arena);
 }
 
@@ -285,13 +279,13 @@ static void step(struct applier *applier)
     if (at->owes_pause && stage != at->written_stage) {
         at->owes_pause = false;
         applier->pause_end =
-            env_now_mono(options->env) + options->stage_pause_ns(at->written_stage, stage);
+            env_now_mono(options->store.env) + options->stage_pause_ns(at->written_stage, stage);
     }
     if (applier->is_interrupted) {
         applier->outcome.was_interrupted = true;
         finish(applier, "the command was interrupted");
-    } else if (env_now_mono(options->env) < applier->pause_end) {
-        timer_start(options->loop, &applier->timer, applier->pause_end);
+    } else if (env_now_mono(options->store.env) < applier->pause_end) {
+        timer_start(options->store.loop, &applier->timer, applier->pause_end);
     } else {
         send_txn(applier);
     }
@@ -472,8 +466,9 @@ static void applier_on_rules(void *ctx, const struct client_result *, void *repl
     } else {
         range.key = pb_binary(SLICE(RULE_PREFIX "quota/"));
         range.range_end = pb_binary(client_prefix_end(&applier->arena, pb_bytes(range.key)));
-        applier->rpc = client_rpc_start(applier->options.client, METHOD_RANGE, &range,
-                                        deadline(applier), applier_on_quotas, applier);
+        applier->rpc = client_rpc_start(applier->options.store.client, METHOD_RANGE, &range,
+                                        store_client_deadline(&applier->options.store),
+                                        applier_on_quotas, applier);
     }
 }
 
@@ -506,7 +501,7 @@ void applier_free(struct applier **applier)
 {
     struct applier *old = *applier;
     if (old != nullptr) {
-        timer_stop(old->options.loop, &old->timer);
+        timer_stop(old->options.store.loop, &old->timer);
         client_rpc_abort(&old->rpc);
         spool_reader_fini(&old->reader);
         arena_fini(&old->arena);
@@ -530,7 +525,7 @@ void applier_read(struct applier *applier, const struct plan *plan, uint64_t del
 {
     begin(applier, plan, done);
     applier->visit = visit;
-    applier->pause_end = env_now_mono(applier->options.env) + delay_ns;
+    applier->pause_end = env_now_mono(applier->options.store.env) + delay_ns;
     start_pass(applier, PASS_READ);
     step(applier);
 }
@@ -543,8 +538,9 @@ void applier_check_quotas(struct applier *applier, const struct plan *plan, appl
         finish(applier, nullptr);
         return;
     }
-    applier->rpc = client_rpc_start(applier->options.client, METHOD_RULES, &request,
-                                    deadline(applier), applier_on_rules, applier);
+    applier->rpc =
+        client_rpc_start(applier->options.store.client, METHOD_RULES, &request,
+                         store_client_deadline(&applier->options.store), applier_on_rules, applier);
 }
 
 void applier_write(struct applier *applier, const struct plan *plan, applier_done_fn *done)
@@ -560,7 +556,7 @@ void applier_interrupt(struct applier *applier)
 {
     applier->is_interrupted = true;
     if (timer_running(&applier->timer)) {
-        timer_start(applier->options.loop, &applier->timer, 0); /* This cuts a pause short. */
+        timer_start(applier->options.store.loop, &applier->timer, 0); /* This cuts a pause short. */
     }
 }
 

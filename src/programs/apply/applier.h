@@ -19,16 +19,26 @@
 
 struct applier;
 
+/* The way to a cluster, or to the temporary member that serves a backup. */
+struct store_client {
+    struct env *env;
+    struct loop *loop;
+    struct client *client;
+    uint64_t timeout_ns; /* of one request; 0: none */
+};
+
+static inline mono_ns store_client_deadline(const struct store_client *store)
+{
+    return store->timeout_ns == 0 ? UINT64_MAX : env_now_mono(store->env) + store->timeout_ns;
+}
+
 /* Receives a change with the key as it is now; `current` is NULL if it is absent. Returns NULL to continue, or the
  * error that ends the operation, which must live as long as the applier. */
 typedef const char *applier_key_fn(void *ctx, struct plan_change *change,
                                    const struct kv_row *current);
 
 struct applier_options {
-    struct env *env;
-    struct loop *loop;
-    struct client *client;
-    uint64_t timeout_ns; /* of one request; 0: none */
+    struct store_client store;
     struct slice prefix; /* All keys of the plans begin with it. */
     /* Handles a key that fails its guard. To continue, it changes the action or the guard. A key to delete that is
      * absent already is no conflict. */

@@ -25,20 +25,20 @@ static void changes_on_end(void *ctx, const char *error)
     wait->error = error;
 }
 
-struct undo_store changes_store(struct ctl *ctl, struct client *client)
+struct store_client changes_store(struct ctl *ctl, struct client *client)
 {
-    /* Pass a --command-timeout of 0 as 1 ns, so that it expires immediately. In an undo_store, 0 means no timeout. */
-    return (struct undo_store){.env = ctl->env,
-                               .loop = ctl->loop,
-                               .client = client,
-                               .timeout_ns =
-                                   ctl->command_timeout_ns > 0 ? ctl->command_timeout_ns : 1};
+    /* Pass a --command-timeout of 0 as 1 ns, so that it expires immediately. In a store_client, 0 means no timeout. */
+    return (struct store_client){.env = ctl->env,
+                                 .loop = ctl->loop,
+                                 .client = client,
+                                 .timeout_ns =
+                                     ctl->command_timeout_ns > 0 ? ctl->command_timeout_ns : 1};
 }
 
 int changes_read(struct ctl *ctl, struct changes *changes)
 {
     struct changes_wait wait = {.changes = changes};
-    const struct undo_store store = changes_store(ctl, ctl->client);
+    const struct store_client store = changes_store(ctl, ctl->client);
     struct change_feed *feed = change_feed_new(&(struct change_feed_options){
         .store = &store,
         .key = changes->key,

@@ -25,8 +25,8 @@ struct changes {
         cluster_id; /* Out: the cluster that made the changes, also with --backup; 0: unknown. */
 };
 
-/* Describes one of the run's clients for the code in src/programs/undo. */
-struct undo_store changes_store(struct ctl *ctl, struct client *client);
+/* Describes one of the run's clients for the code in src/programs/apply and src/programs/undo. */
+struct store_client changes_store(struct ctl *ctl, struct client *client);
 /* Needs a client of pager_open(). */
 int changes_read(struct ctl *ctl, struct changes *changes);
 

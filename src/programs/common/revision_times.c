@@ -26,7 +26,7 @@ static void revision_times_on_done(void *is_done)
 static struct time_poll *poll_points(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
                                      const char *only)
 {
-    const struct undo_store store = changes_store(ctl, ctl->client);
+    const struct store_client store = changes_store(ctl, ctl->client);
     bool is_done = false;
     struct time_poll *poll =
         time_poll_start(ctl->env, &store, request, only, revision_times_on_done, &is_done);

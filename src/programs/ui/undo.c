@@ -192,17 +192,17 @@ static void ui_undo_on_plan(void *ctx)
     }
 }
 
-static struct undo_store store_of(const struct ui *ui)
+static struct store_client store_of(const struct ui *ui)
 {
-    return (struct undo_store){.env = ui->options.env,
-                               .loop = ui->options.loop,
-                               .client = ui->client,
-                               .timeout_ns = ui->options.timeout_ns};
+    return (struct store_client){.env = ui->options.env,
+                                 .loop = ui->options.loop,
+                                 .client = ui->client,
+                                 .timeout_ns = ui->options.timeout_ns};
 }
 
 static void start_plan(struct slot *slot)
 {
-    const struct undo_store store = store_of(slot->owner->ui);
+    const struct store_client store = store_of(slot->owner->ui);
     const struct undo_options options = {.wording = &wording,
                                          .source = store,
                                          .target = store,
@@ -409,7 +409,7 @@ static void serve_preview(struct ui_undo *undo, struct http_request *request,
         return;
     }
     const Etcdcpb__PointsRequest time_poll = time_point_request(slot->time_ms);
-    const struct undo_store store = store_of(ui);
+    const struct store_client store = store_of(ui);
     slot->time_poll =
         time_poll_start(ui->options.env, &store, &time_poll, NULL, ui_undo_on_timestamps, slot);
 }

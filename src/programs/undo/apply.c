@@ -141,13 +141,9 @@ bool undo__apply(struct undo *undo)
 
 struct applier *undo__new_applier(struct undo *undo)
 {
-    const struct undo_store *target = &undo->options.target;
     const struct undo_request *request = &undo->request;
     return applier_new(&(struct applier_options){
-        .env = target->env,
-        .loop = target->loop,
-        .client = target->client,
-        .timeout_ns = target->timeout_ns,
+        .store = undo->options.target,
         .prefix = request->operation == UNDO_NAMESPACE ? request->etcd_prefix : request->key,
         .on_conflict = undo_on_conflict,
         .on_too_large = undo_on_too_large,

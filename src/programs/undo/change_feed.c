@@ -352,13 +352,14 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
  * of them, or a single one if another check has reached etcd.c, which shows that the members are mixed. */
 static bool defer_for_limit_check(struct change_feed *feed)
 {
-    const struct undo_store *store = feed->options.store;
+    const struct store_client *store = feed->options.store;
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
     bool is_possible = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS);
     request.limit = 1;
     if (is_possible && feed->limit_check == NULL) {
-        feed->limit_check = client_rpc_start(store->client, METHOD_POINTS, &request,
-                                             undo_store_deadline(store), feed_on_limit_check, feed);
+        feed->limit_check =
+            client_rpc_start(store->client, METHOD_POINTS, &request, store_client_deadline(store),
+                             feed_on_limit_check, feed);
         /* Fail on throttling instead of retrying: a retry could reach another member, and hide the limit. */
         client_rpc_report_throttle(feed->limit_check);
     }
@@ -498,13 +499,13 @@ static void feed_on_status(void *ctx, const struct client_result *, void *reply)
 /* The first read finds the newest revision, and whether this user may read the keys. */
 static void handle_first_read(struct change_feed *feed, const struct kv_row *row)
 {
-    const struct undo_store *store = feed->options.store;
+    const struct store_client *store = feed->options.store;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     feed->cluster_id = feed->cursor.cluster_id;
     feed->newest = feed->cursor.pager.revision;
     feed->known_change = row == NULL ? 0 : row->mod_revision;
     feed->status = client_rpc_start(store->client, METHOD_STATUS, &request,
-                                    undo_store_deadline(store), feed_on_status, feed);
+                                    store_client_deadline(store), feed_on_status, feed);
 }
 
 /* Delivers a key that existed at the compaction as a PUT event. */

@@ -13,7 +13,7 @@
 struct change_feed;
 
 struct change_feed_options {
-    const struct undo_store *store;
+    const struct store_client *store;
     struct slice key;
     bool is_prefix;
     int64_t since;  /* the first revision to read; 0: the oldest */

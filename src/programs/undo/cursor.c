@@ -1,10 +1,5 @@
 #include "programs/undo/cursor.h"
 
-mono_ns undo_store_deadline(const struct undo_store *store)
-{
-    return store->timeout_ns == 0 ? UINT64_MAX : env_now_mono(store->env) + store->timeout_ns;
-}
-
 void cursor_init(struct cursor *cursor, void (*wake)(void *ctx), void *ctx)
 {
     *cursor = (struct cursor){.wake = wake, .ctx = ctx};
@@ -18,7 +13,7 @@ void cursor_fini(struct cursor *cursor)
     range_pager_fini(&cursor->pager);
 }
 
-void cursor_open(struct cursor *cursor, const struct undo_store *store,
+void cursor_open(struct cursor *cursor, const struct store_client *store,
                  const struct cursor_range *range)
 {
     struct cursor fresh;
@@ -76,8 +71,9 @@ enum cursor_state cursor_peek(struct cursor *cursor, const struct kv_row **out)
     }
     if (cursor->rpc == NULL) {
         Etcdserverpb__RangeRequest request = range_pager_request(&cursor->pager);
-        cursor->rpc = client_rpc_start(cursor->store->client, METHOD_RANGE, &request,
-                                       undo_store_deadline(cursor->store), cursor_on_page, cursor);
+        cursor->rpc =
+            client_rpc_start(cursor->store->client, METHOD_RANGE, &request,
+                             store_client_deadline(cursor->store), cursor_on_page, cursor);
     }
     return CURSOR_WAIT;
 }

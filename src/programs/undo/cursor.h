@@ -9,19 +9,9 @@
 
 #include "client/client_rpc.h"
 #include "client/range_pager.h"
-#include "programs/apply/plan.h"
+#include "programs/apply/applier.h"
 
 #include "rpc.pb-c.h"
-
-/* A cluster, or the temporary member that serves a backup. */
-struct undo_store {
-    struct env *env;
-    struct loop *loop;
-    struct client *client;
-    uint64_t timeout_ns; /* of one request; 0: none */
-};
-
-mono_ns undo_store_deadline(const struct undo_store *store);
 
 struct cursor_range {
     struct slice key;
@@ -41,7 +31,7 @@ struct cursor {
     /* Private. */
     void (*wake)(void *ctx);
     void *ctx;
-    const struct undo_store *store;
+    const struct store_client *store;
     struct client_rpc *rpc;
     struct arena arena; /* of the page */
     struct kv_row *rows;
@@ -53,7 +43,7 @@ struct cursor {
 void cursor_init(struct cursor *cursor, void (*wake)(void *ctx), void *ctx);
 void cursor_fini(struct cursor *cursor);
 /* Starts over with another range, which it copies. It borrows the store. */
-void cursor_open(struct cursor *cursor, const struct undo_store *store,
+void cursor_open(struct cursor *cursor, const struct store_client *store,
                  const struct cursor_range *range);
 /* Sets *out to the current row, or to NULL unless the result is CURSOR_ROW. */
 enum cursor_state cursor_peek(struct cursor *cursor, const struct kv_row **out);

@@ -169,7 +169,7 @@ static bool search_step(struct undo *undo);
 /* Chooses where to read the key at `revision`. The target is used if it still has that revision of a key that it
  * deleted. It is also used for a revision in the hole if the deletion came after the hole: the backup would return
  * an outdated version, and no omission would be reported. */
-static const struct undo_store *store_for_revision(const struct undo *undo, int64_t revision)
+static const struct store_client *store_for_revision(const struct undo *undo, int64_t revision)
 {
     const struct key_planner *keys = undo->keys;
     bool is_retained = keys->is_from_target && revision >= change_feed_compacted(undo->feed);

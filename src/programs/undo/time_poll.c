@@ -101,7 +101,7 @@ static void time_poll_on_reply(void *ctx, const struct client_result *result, vo
     }
 }
 
-struct time_poll *time_poll_start(struct env *env, const struct undo_store *store,
+struct time_poll *time_poll_start(struct env *env, const struct store_client *store,
                                   const Etcdcpb__PointsRequest *request, const char *only,
                                   void (*done)(void *ctx), void *ctx)
 {
@@ -130,7 +130,7 @@ struct time_poll *time_poll_start(struct env *env, const struct undo_store *stor
         poll->calls[i].poll = poll;
         poll->calls[i].rpc = client_rpc_start_encoded(
             store->client, client_endpoint(store->client, slice_str(endpoint)), METHOD_POINTS,
-            &encoded, undo_store_deadline(store), time_poll_on_reply, &poll->calls[i]);
+            &encoded, store_client_deadline(store), time_poll_on_reply, &poll->calls[i]);
     }
     return poll;
 }

@@ -20,7 +20,7 @@ struct time_poll_result {
 };
 
 /* `only` restricts the poll to one endpoint, or is NULL. */
-struct time_poll *time_poll_start(struct env *env, const struct undo_store *store,
+struct time_poll *time_poll_start(struct env *env, const struct store_client *store,
                                   const Etcdcpb__PointsRequest *request, const char *only,
                                   void (*done)(void *ctx), void *ctx);
 /* Cancels the poll if it is in progress. Safe on NULL. */

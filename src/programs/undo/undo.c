@@ -216,7 +216,7 @@ static void undo_on_feed_end(void *ctx, const char *error)
     resume_soon(undo);
 }
 
-static void start_feed(struct undo *undo, const struct undo_store *store, struct slice key,
+static void start_feed(struct undo *undo, const struct store_client *store, struct slice key,
                        bool is_prefix, bool (*on_change)(void *undo, const Mvccpb__Event *event))
 {
     change_feed_free(&undo->feed);
@@ -285,7 +285,7 @@ static void undo_on_lease(void *ctx, const struct client_result *result, void *r
 
 bool undo__look_up_lease(struct undo *undo, const struct kv_row *old)
 {
-    const struct undo_store *target = &undo->options.target;
+    const struct store_client *target = &undo->options.target;
     if (!undo->request.includes_leased || old->lease == 0 ||
         undo->leases[(uint64_t)old->lease % KNOWN_LEASES].id == old->lease) {
         return true;
@@ -295,7 +295,7 @@ bool undo__look_up_lease(struct undo *undo, const struct kv_row *old)
             ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
         request.id = undo->wanted_lease = old->lease;
         undo->lease_rpc = client_rpc_start(target->client, METHOD_LEASE_TIME_TO_LIVE, &request,
-                                           undo_store_deadline(target), undo_on_lease, undo);
+                                           store_client_deadline(target), undo_on_lease, undo);
     }
     return false;
 }

@@ -67,8 +67,8 @@ struct undo_options {
     /* A backup may lack changes after the first of these revisions, up to the second; 0: it has no gap. */
     int64_t gaps_from;
     int64_t gaps_until;
-    struct undo_store source;
-    struct undo_store target; /* has the source's client unless the source is a backup */
+    struct store_client source;
+    struct store_client target; /* has the source's client unless the source is a backup */
     struct spool_options spool;
 };
 

@@ -50,14 +50,11 @@ static const char *import_on_too_large(void *ctx, const struct plan_change *chan
 
 struct applier *import__new_applier(struct import *import)
 {
-    const struct undo_store store = changes_store(import->ctl, import->ctl->client);
-    return applier_new(&(struct applier_options){.env = store.env,
-                                                 .loop = store.loop,
-                                                 .client = store.client,
-                                                 .timeout_ns = store.timeout_ns,
-                                                 .on_conflict = import_on_conflict,
-                                                 .on_too_large = import_on_too_large,
-                                                 .ctx = import});
+    return applier_new(
+        &(struct applier_options){.store = changes_store(import->ctl, import->ctl->client),
+                                  .on_conflict = import_on_conflict,
+                                  .on_too_large = import_on_too_large,
+                                  .ctx = import});
 }
 
 static void import_on_done(void *ctx)
