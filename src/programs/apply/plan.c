@@ -81,20 +81,29 @@ FALLIBLE plan_read(struct spool_reader *reader, struct plan_change *out, struct 
 {
     struct spool_entry entry;
     TRY(spool_read(reader, &entry, why));
-    struct reader fields = reader_init(entry.value);
-    *out = (struct plan_change){.key = entry.key, .guard = entry.number};
-    out->action = reader_u8(&fields);
-    out->part = reader_u8(&fields);
-    out->stage = reader_u8(&fields);
-    out->loses_lease = reader_u8(&fields) != 0;
-    out->lease = (int64_t)reader_varint(&fields);
-    out->growth = (int64_t)reader_varint(&fields);
-    out->origin = (int64_t)reader_varint(&fields);
-    out->create_revision = (int64_t)reader_varint(&fields);
-    out->value = reader_rest(&fields);
-    return reader_finish(&fields) == ERR_OK && out->part < PLAN_PART_COUNT
-               ? ERR_OK
-               : errf(why, ERR_CORRUPT, "the temporary file of the planned changes is corrupt");
+    const uint8_t *header = entry.value.data;
+    const uint8_t *end = header + entry.value.len;
+    const uint8_t *at = entry.value.len >= 4 && header[1] < PLAN_PART_COUNT ? header + 4 : nullptr;
+    uint64_t numbers[4] = {};
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < ARRAY_LEN(numbers) && at != nullptr; i++) {
+        at = pbwire_get_varint(at, end, &numbers[i], &err);
+    }
+    if (at == nullptr) {
+        return errf(why, ERR_CORRUPT, "the temporary file of the planned changes is corrupt");
+    }
+    *out = (struct plan_change){.key = entry.key,
+                                .value = slice_of(at, (size_t)(end - at)),
+                                .guard = entry.number,
+                                .action = header[0],
+                                .part = header[1],
+                                .stage = header[2],
+                                .loses_lease = header[3] != 0,
+                                .lease = (int64_t)numbers[0],
+                                .growth = (int64_t)numbers[1],
+                                .origin = (int64_t)numbers[2],
+                                .create_revision = (int64_t)numbers[3]};
+    return ERR_OK;
 }
 
 FALLIBLE plan_visit(const struct plan *plan,
