@@ -216,12 +216,12 @@ def low_server_limits_are_met_and_an_oversized_value_changes_nothing():
 def the_check_of_the_largest_put_accepts_what_can_be_written():
     server = Server(flags=["--max-request-bytes=4000"]).start()
 
-    def fits(keys):
-        set_state(server, {})
-        return load(server, lines_of(keys))[0] == 0
-    # A single put is not checked first. The size of a request's ID varies.
-    size = next(size for size in range(3980, 3900, -2) if fits({b"k/1": b"x" * size})) - 4
-    equal(fits({b"k/1": b"x" * size, b"k/2": b"v"}), True)
+    def fits(size):
+        txn = {"compare": [{"key": b64(b"k/0"), "target": "MOD", "mod_revision": 0}],
+               "success": [{"request_put": {"key": b64(b"k/0"), "value": b64(b"x" * size)}}]}
+        return server.get("/v3/kv/txn", "POST", data=json.dumps(txn).encode())[0] == 200
+    keys = {b"k/1": b"x" * next(size for size in range(4000, 3900, -1) if fits(size)), b"k/2": b"v"}
+    equal(load(server, lines_of(keys)), (0, "2 created, 0 updated, 0 deleted, 0 unchanged\n", ""))
     server.stop()
 
 
