@@ -60,7 +60,8 @@ TEST(cert_auth, a_flag_without_effect_prevents_a_new_cluster_and_fails_the_check
         {"--client-cert-auth --trusted-ca-file=ca --listen-client-http-urls=https://127.0.0.1:3",
          NULL},
         {"--join=https://a:1 --cert-file=c --client-cert-auth --trusted-ca-file=ca", NULL},
-        {"--proxy=on --client-cert-auth --trusted-ca-file=ca", NULL},
+        /* With the default.etcd that `make run` leaves, a proxy would start as a member. */
+        {"--proxy=on --data-dir=/nonexistent --client-cert-auth --trusted-ca-file=ca", NULL},
     };
     for (size_t i = 0; i < ARRAY_LEN(examples); i++) {
         struct run run;
