@@ -166,21 +166,20 @@ int access_check_rules(struct ctl *ctl, const struct access *access)
 /* Tries to log in with a random password. *out is one of the three errors that describe the user or the cluster. */
 static int fail_to_log_in(struct ctl *ctl, struct slice name, enum status *out)
 {
-    static const enum status expected[] = {STATUS_AUTH_NOT_ENABLED, STATUS_NO_PASSWORD_USER,
-                                           STATUS_AUTH_FAILED};
     Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
     request.name = pb_text_escape(&ctl->arena, name);
     request.password = arena_printf(&ctl->arena, "%016" PRIx64, env_random_u64(ctl->env));
     struct ctl_rpc rpc = {
         .method = METHOD_AUTHENTICATE, .request = &request, .deadline = ctl__deadline(ctl)};
-    const char *error = ctl__call(ctl, ctl->client, &rpc) ? "any password is accepted" : rpc.error;
-    for (size_t i = 0; i < ARRAY_LEN(expected); i++) {
-        if (strstr(error, status_text(expected[i])) != nullptr) {
-            *out = expected[i];
-            return CTL_OK;
-        }
+    if (ctl__call(ctl, ctl->client, &rpc)) {
+        return ctl__fail(ctl, CTL_ERROR, "cannot check how users log in: any password is accepted");
     }
-    return ctl__fail(ctl, CTL_ERROR, "cannot check how users log in: %s", error);
+    if (rpc.type != STATUS_AUTH_NOT_ENABLED && rpc.type != STATUS_NO_PASSWORD_USER &&
+        rpc.type != STATUS_AUTH_FAILED) {
+        return ctl__fail(ctl, CTL_ERROR, "cannot check how users log in: %s", rpc.error);
+    }
+    *out = rpc.type;
+    return CTL_OK;
 }
 
 int access_probe_password(struct ctl *ctl, struct access_item *user)
