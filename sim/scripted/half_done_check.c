@@ -175,15 +175,18 @@ static const char *status_at(const struct read_batch *batch, size_t at)
 
 /* ---- reads and refusals ---------------------------------------------------------------------- */
 
-static bool always(const struct server *server)
+static enum gate_verdict always_hold(void *, struct gate_entry *)
 {
-    return true;
+    return GATE_HOLD;
 }
 
 static void hold_writes(bool is_held)
 {
-    stage.server->requests->hooks.holds_writes =
-        is_held ? always : server__request_hooks.holds_writes;
+    static struct gate closed;
+    const struct gate *open = &server__gates[GATE_MEMBER_STATUS];
+    closed = *open;
+    closed.poll = always_hold;
+    gate_queue_set(server_gates(stage.server), GATE_MEMBER_STATUS, is_held ? &closed : open);
 }
 
 static void take_sample(void)

@@ -1,4 +1,4 @@
-/* server/request/precheck.c, held.c and propose.c: which writes enter the log, in what order and in what form. */
+/* server/request/precheck.c, propose.c and the gates: which writes enter the log, in what order and in what form. */
 #include "stage.h"
 
 #include "server/request/precheck.h"
@@ -105,6 +105,27 @@ TEST(proposals, a_checked_write_delays_only_its_own_connection_and_can_be_withdr
     fake.of[ANN].is_silent = true;
     stage_ticks(10);
     assert_ends(moving, STATUS_NOT_SERVING);
+    stage_close();
+}
+
+TEST(proposals, pipelined_checks_share_a_read_index_and_the_users_of_a_connection_keep_their_order)
+{
+    struct call *calls[6];
+    stage_open_follower(3, NULL);
+    stage.drops_reads = true;
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        calls[i] = i % 3 == 2 ? call_put("k", "v") : doubtful_put();
+        calls[i]->request.flow = (struct flow){.client = i + 1, .connection = 1};
+        assert_waits(stage_submit(calls[i]));
+    }
+    /* The first read index was requested before the later writes arrived. */
+    stage_grant_read(ANN, stage.term, stage_raft().last_index);
+    assert_waits(calls[1]);
+    stage_grant_read(ANN, stage.term, stage_raft().last_index);
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        assert_ends(calls[i], STATUS_OK);
+        assert_int_equal(calls[i]->request.revision, 2 + i);
+    }
     stage_close();
 }
 

@@ -21,10 +21,3 @@ void api__submit(struct api *api, const struct caller *caller, struct server_req
         server_submit(api->server, request);
     }
 }
-
-void api__cancel(struct api *api, struct server_request *request, enum status why)
-{
-    if (!limits_cancel(request, why)) {
-        server_cancel(api->server, request, why);
-    }
-}

@@ -35,7 +35,5 @@ static inline struct slice caller_name(const struct caller *caller)
 
 /* server_submit() for a request that a client has caused. Limits and quotas may delay or reject it. */
 void api__submit(struct api *api, const struct caller *caller, struct server_request *request);
-/* server_cancel() for such a request. */
-void api__cancel(struct api *api, struct server_request *request, enum status why);
 
 #endif

@@ -16,11 +16,11 @@
 #include "machine/permit.h"
 #include "machine/request_kind.h"
 #include "server/flow.h"
+#include "server/gate_queue.h"
 
 struct backend_read;
 struct peer_call;
 struct server_request;
-struct limit_ticket;
 struct txn_summary;
 struct usage;
 typedef void request_done_fn(struct server_request *request);
@@ -53,7 +53,7 @@ struct reply_source {
 
 /* What a request waits for, and what holds meanwhile. server/request/states.c has the table of its life. */
 enum request_state {
-    /* It is inside server_submit(), and on no list. */
+    /* It is inside server_submit(), or a limit delays it (server/gates.h). It is on no list. */
     REQUEST_NEW,
     /* It needs no read index, or no other one, and runs in the next persist phase. */
     REQUEST_LOCAL,
@@ -113,14 +113,13 @@ struct server_request {
     request_done_fn *done;
     /* NULL unless the client repeats it after STATUS_NOT_SERVING. Returns false while it does better to wait here. */
     bool (*may_refuse)(const struct server_request *request);
-    struct limit_ticket *ticket; /* what api/limits settles before done() */
+    struct gate_entry gate_entry; /* zero, except for the `context` of api/limits */
 
     /* The server's. */
     struct list link;
     enum request_state state;
     dialect_flags dialect; /* of a write's entry */
     void *attachment;      /* the log entry's payload while proposed: a reference */
-    struct list held_link; /* while a write is held before its proposal */
     struct map_node by_id;
     /* The kinds share these words, because memory limits count the size of waiting requests. */
     union {

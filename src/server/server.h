@@ -72,7 +72,7 @@ void server_free(struct server **server);
 
 /* The request is answered by its done(), exactly once and never from inside. */
 void server_submit(struct server *server, struct server_request *request);
-/* Completes a new request with `status` instead of serving it. done() follows as for server_submit(). */
+/* Completes a new or delayed request with `status` instead of serving it. done() follows as for server_submit(). */
 void server_reject(struct server *server, struct server_request *request, enum status status);
 /* Returns true if the server has taken this new request, to complete it with STATUS_NOT_SERVING. Call it before the
  * request is charged to any limit. */
@@ -83,6 +83,8 @@ const char *server_count_refusal(struct server *server);
  * of the request, at the latest when what it started has ended. A write that raft has seen may
  * still happen. */
 void server_cancel(struct server *server, struct server_request *request, enum status why);
+/* Returns true while a limit delays the request. */
+bool server_request_is_delayed(const struct server_request *request);
 /* Returns true if a submitted request is certain to have had no effect so far. */
 bool server_request_is_revocable(const struct server_request *request);
 

@@ -2,7 +2,7 @@
  * (tools/layers checks that):
  *
  *   server/              this core, the Raft driver (node.h), and metrics
- *   server/request/      the queue of requests (requests.h); it reaches the later parts through hooks
+ *   server/request/      the queue of requests (requests.h); the later parts add gates and hooks
  *   server/member_status/     what this member may do, and the evidence for it (member_status.h)
  *   server/background/   the background tasks (background.h)
  *   server/runtime/      assembles the others, and passes them entries, messages and requests */

@@ -1,17 +1,18 @@
-/* Admits, delays or rejects a client's request before the server sees it. A `struct limit_ticket` carries the
- * request through these steps:
+/* Admits, delays or rejects a client's request. A `struct limit_ticket` carries the request through these steps:
  *
  *   1. limits_submit() rejects a forbidden change of the keys that store the rules (shape.c).
- *   2. ticket_begin() charges the rate and count limits, which may delay the request (waits.c).
- *   3. ticket_pace() waits until the tenants' writes in flight leave room for it (pacing.c).
- *   4. ticket_check_quotas_and_submit() checks the quotas (quotas.c, shares.c), and submits the request to the server.
- *   5. ticket_done() corrects the charge for bytes read, and releases what steps 3 and 4 reserved.
+ *   2. ticket_begin() charges the rate and count limits (waits.c), and chooses the request's gates (server/gates.h).
+ *   3. GATE_RATE holds it until its charge is repaid (waits.c).
+ *   4. GATE_TENANT_WINDOW holds a write until the tenants' writes in flight leave room for it (pacing.c).
+ *   5. GATE_QUOTA checks a write against the quotas (quotas.c, shares.c).
+ *   6. ticket_done() corrects the charge for bytes read, and releases what steps 4 and 5 reserved.
  *
- * After a delay in step 2 or 3, ticket_resume() repeats the checks that may be outdated, and the next step follows.
+ * After a delay in step 3 or 4, limits__resume() repeats the checks that may be outdated.
  *
  * A login is admitted twice: by limits_submit_login() before its password check, and by limits_submit() after it. */
 #include "api/limits/limits_priv.h"
 
+#include "base/digest.h"
 #include "codec/proto/pb.h"
 
 /* A request that would wait longer is rejected, so that a client without a deadline learns of the limit. */
@@ -23,18 +24,24 @@
 /* A larger request for a watcher counts against the memory of delayed requests. */
 #define SMALL_WATCH_BYTES 1024
 
-/* The admission state of one request. It lives in the request's arena. */
-struct limit_ticket {
-    struct limit_state *state;
-    struct server_request *request;
-    struct caller caller;
-    struct limit_waiter waiter; /* for a delay in step 2 */
-    struct paced_write paced;   /* for a delay in step 3 */
-    request_done_fn *done;      /* the caller's callback, which ticket_done() wraps */
-    struct limit_match readers; /* the accounts charged for bytes read; retained */
-    uint64_t read_bytes;        /* charged in advance */
-    struct quota_write *write;  /* the reservations of step 4; may be NULL */
-};
+static void ticket_reject(struct limit_ticket *ticket, const struct errbuf *why)
+{
+    ticket->request->text = arena_printf(ticket->request->arena, "%s", why->text);
+    server_reject(ticket->state->server, ticket->request, STATUS_LIMIT_EXCEEDED);
+}
+
+static enum gate_verdict quota_poll(void *, struct gate_entry *entry)
+{
+    struct limit_ticket *ticket = limits__ticket(entry);
+    struct errbuf why;
+    if (quotas__admit(ticket->state, &ticket->caller, ticket->request, &ticket->write, &why)) {
+        return GATE_PASS;
+    }
+    ticket_reject(ticket, &why);
+    return GATE_REJECT;
+}
+
+static const struct gate quota_gate = {.poll = quota_poll};
 
 void limits_init(struct limits *limits, struct env *env, struct loop *loop, struct server *server,
                  struct metrics *metrics)
@@ -54,6 +61,9 @@ void limits_init(struct limits *limits, struct env *env, struct loop *loop, stru
     shares__init(state);
     pacing__init(state);
     rules__init(state);
+    gate_queue_set(server_gates(server), GATE_RATE, &waits__gate);
+    gate_queue_set(server_gates(server), GATE_TENANT_WINDOW, &pacing__gate);
+    gate_queue_set(server_gates(server), GATE_QUOTA, &quota_gate);
 }
 
 void limits_stop(struct limits *limits)
@@ -94,18 +104,18 @@ static void correct_read_charge(struct limit_ticket *ticket, uint64_t read_bytes
 
 static void ticket_done(struct server_request *request)
 {
-    struct limit_ticket *ticket = request->ticket;
+    struct limit_ticket *ticket = limits__ticket(&request->gate_entry);
     bool has_succeeded = request->status == STATUS_OK;
     uint64_t len = request->source.fill != NULL ? request->source.len : request->reply.len;
     /* The response of the v2 store is a structure; v2_keys.c charges its text. */
     bool is_v2 = request->kind == REQUEST_V2 || request->kind == REQUEST_V2_READ;
     correct_read_charge(ticket, has_succeeded && !is_v2 ? len : 0);
     if (ticket->write != NULL) {
-        quotas__complete(ticket->state, ticket->write, &ticket->paced.slot, request);
-    } else if (ticket->paced.slot.bytes > 0) {
-        pacing__release(ticket->state, &ticket->paced.slot);
+        quotas__complete(ticket->state, ticket->write, &ticket->slot, request);
+    } else if (ticket->slot.bytes > 0) {
+        pacing__release(ticket->state, &ticket->slot);
     }
-    request->ticket = NULL;
+    request->gate_entry.context = NULL;
     request->done = ticket->done;
     request->done(request);
 }
@@ -150,29 +160,9 @@ static struct demand login_demand(const struct limit_state *state, struct slice 
                            .login = is_verified ? LOGIN_VERIFIED : LOGIN_CLAIMED};
 }
 
-static void ticket_reject(struct limit_ticket *ticket, const struct errbuf *why)
+uint64_t limits__lane(const struct limit_state *state, const struct caller *caller)
 {
-    ticket->request->text = arena_printf(ticket->request->arena, "%s", why->text);
-    server_reject(ticket->state->server, ticket->request, STATUS_LIMIT_EXCEEDED);
-}
-
-static void ticket_check_quotas_and_submit(struct limit_ticket *ticket)
-{
-    struct errbuf why;
-    if (quotas__admit(ticket->state, &ticket->caller, ticket->request, &ticket->write, &why)) {
-        server_submit(ticket->state->server, ticket->request);
-    } else {
-        ticket_reject(ticket, &why);
-    }
-}
-
-static void ticket_pace(struct limit_ticket *ticket)
-{
-    if (pacing__enter(ticket->state, &ticket->caller, &ticket->paced)) {
-        ticket_check_quotas_and_submit(ticket);
-    } else {
-        quotas__retry_barrier(ticket->state); /* Abandoned writes may fill the window. */
-    }
+    return hash64(state->seed ^ caller->origin->connection, caller->user);
 }
 
 /* Authenticates the caller again if users or roles changed during the delay, because the server rejects an identity
@@ -192,43 +182,29 @@ static enum status ticket_reauthenticate(struct limit_ticket *ticket)
     return status;
 }
 
-/* Checks a request again after a delay, because credentials, rules and the member's state may have changed. Restarts
- * the clock of the server's timeouts. Returns false if the request has been rejected. */
-static bool ticket_resume(struct limit_ticket *ticket, const struct errbuf *rejection)
+/* Credentials, rules and the member's state may have changed during the delay. The clock of the server's timeouts
+ * starts now. */
+enum gate_verdict limits__resume(struct limit_ticket *ticket)
 {
     struct limit_state *state = ticket->state;
     enum status status = ticket_reauthenticate(ticket);
     status = status == STATUS_OK ? shape__guard_rules(state, ticket->request) : status;
     ticket->request->started = loop_now(state->loop);
-    if (rejection != NULL) {
-        ticket_reject(ticket, rejection);
-        return false;
-    }
     if (status != STATUS_OK) {
         server_reject(state->server, ticket->request, status);
-        return false;
+        return GATE_REJECT;
     }
     /* The server rejects the request here if the member has stopped serving clients. */
-    return !server_turns_away(state->server, ticket->request);
+    return server_turns_away(state->server, ticket->request) ? GATE_REJECT : GATE_PASS;
 }
 
-static void ticket_on_due(struct limit_waiter *waiter, const struct errbuf *rejection)
+/* Rejects a delayed request after a change of the rules. One that becomes due passes GATE_RATE instead. */
+static void ticket_on_rejected(struct limit_waiter *waiter, const struct errbuf *rejection)
 {
     struct limit_ticket *ticket = CONTAINER_OF(waiter, struct limit_ticket, waiter);
-    if (ticket_resume(ticket, rejection)) {
-        ticket_pace(ticket);
-    }
-}
-
-static void ticket_on_paced(struct paced_write *paced, bool has_slot)
-{
-    struct limit_ticket *ticket = CONTAINER_OF(paced, struct limit_ticket, paced);
-    if (!has_slot) {
-        server_reject(ticket->state->server, ticket->request,
-                      ticket->state->is_stopping ? STATUS_NOT_SERVING : STATUS_TOO_MANY_REQUESTS);
-    } else if (ticket_resume(ticket, NULL)) {
-        ticket_check_quotas_and_submit(ticket);
-    }
+    ASSERT(rejection != NULL);
+    ticket->request->started = loop_now(ticket->state->loop);
+    ticket_reject(ticket, rejection);
 }
 
 static void ticket_begin(struct limit_state *state, const struct caller *caller,
@@ -236,25 +212,31 @@ static void ticket_begin(struct limit_state *state, const struct caller *caller,
 {
     struct limit_ticket *ticket = ARENA_NEW(request->arena, struct limit_ticket);
     struct errbuf why;
-    *ticket = (struct limit_ticket){.state = state,
-                                    .request = request,
-                                    .caller = *caller,
-                                    .waiter = {.done = ticket_on_due, .payers = &ticket->readers},
-                                    .paced = {.request = request, .resume = ticket_on_paced},
-                                    .done = request->done,
-                                    .read_bytes = demand.read_bytes};
-    request->ticket = ticket;
+    *ticket =
+        (struct limit_ticket){.state = state,
+                              .request = request,
+                              .caller = *caller,
+                              .done = request->done,
+                              .waiter = {.done = ticket_on_rejected, .payers = &ticket->readers},
+                              .read_bytes = demand.read_bytes};
+    request->gate_entry.context = &ticket->waiter;
     request->done = ticket_done;
     demand.held_bytes = CALL_BYTES + 2 * request->encoded.len; /* as bytes, and decoded */
-    /* An exempt request skips step 2, unless it must stay behind the delayed writes of its connection. */
-    enum limit_verdict verdict = demand.bounds == 0 && !demand.is_ordered
-                                     ? LIMIT_ADMITTED
-                                     : waits__admit(state, caller, &demand, &ticket->waiter, &why);
-    if (verdict == LIMIT_ADMITTED) {
-        ticket_pace(ticket);
-    } else if (verdict == LIMIT_REJECTED) {
+    /* An exempt request overtakes the delayed ones, unless it must follow the writes of its lane. */
+    enum limit_verdict verdict =
+        demand.bounds == 0 && !demand.is_ordered
+            ? LIMIT_ADMITTED
+            : waits__charge(state, caller, &demand, &ticket->waiter, server_gates(state->server),
+                            &request->gate_entry, &why);
+    if (verdict == LIMIT_REJECTED) {
         ticket_reject(ticket, &why);
+        return;
     }
+    unsigned gates = verdict == LIMIT_DELAYED ? GATE_BIT(GATE_RATE) : 0;
+    if (request_is_write(request->kind)) {
+        gates |= GATE_BIT(GATE_TENANT_WINDOW) | GATE_BIT(GATE_QUOTA);
+    }
+    server_submit_through(state->server, request, gates);
 }
 
 void limits_submit(struct limits *limits, const struct caller *caller,
@@ -298,21 +280,6 @@ void limits_submit_login(struct limits *limits, const struct caller *caller,
     } else {
         ticket_begin(state, &anonymous, request, login_demand(state, caller->user, false));
     }
-}
-
-bool limits_cancel(struct server_request *request, enum status why)
-{
-    struct limit_ticket *ticket = request->ticket;
-    if (ticket == NULL || (ticket->waiter.wait == NULL && ticket->paced.lane == NULL)) {
-        return false;
-    }
-    if (ticket->paced.lane != NULL) {
-        pacing__leave(&ticket->paced);
-    }
-    limit_waiter_cancel(&ticket->waiter);
-    request->started = loop_now(ticket->state->loop);
-    server_reject(ticket->state->server, request, why);
-    return true;
 }
 
 /* ---- work that is not a server request ------------------------------------------------------- */

@@ -1,7 +1,7 @@
 /* Enforces the limits and quotas of state/rule.h on this member's clients (docs/operations/noisy-clients.md).
  *
- * A request is admitted, delayed or rejected before the server sees it. Nothing here takes part in applying an
- * entry, so no rule can cause data inconsistency. Rates and counts are per member.
+ * A request is admitted, delayed or rejected by the first gates of the server (server/gates.h). Nothing here takes part
+ * in applying an entry, so no rule can cause data inconsistency. Rates and counts are per member.
  *
  *   limits.c     admission of requests and logins
  *   shape.c      what a request costs, and whether it is exempt
@@ -49,15 +49,13 @@ static inline bool limits_apply_to(const struct limits *limits,
     return (request->who.user.len | (size_t)limits->is_active) != 0;
 }
 
-/* Calls server_submit(), or server_reject() with a message in request->text, possibly after a delay. The
- * caller's fields are borrowed until then. */
+/* Like server_submit(), but a rule may delay the request, or reject it with a message in request->text. The
+ * caller's fields are borrowed during a delay. */
 void limits_submit(struct limits *limits, const struct caller *caller,
                    struct server_request *request);
 /* Like limits_submit(), for the read that precedes the password check of a login as caller->user. */
 void limits_submit_login(struct limits *limits, const struct caller *caller,
                          struct server_request *request);
-/* Completes a delayed request with `why`. Returns false, and does nothing, if the request is not delayed. */
-bool limits_cancel(struct server_request *request, enum status why);
 /* Returns the lowest enforced rate of the bytes that the caller reads per second, or UINT64_MAX. */
 uint64_t limits_read_rate(struct limits *limits, const struct caller *caller);
 /* Charges bytes that were not in the response of a request to the server. */
@@ -73,6 +71,7 @@ struct limit_waiter {
     void (*done)(struct limit_waiter *waiter, const struct errbuf *rejection);
     struct limit_wait *wait;    /* NULL unless it is delayed */
     struct limit_match *payers; /* private: receives the charged accounts, retained; may be NULL */
+    struct gate_entry entry;    /* private; unused for a server request, which has its own */
 };
 
 /* Each limits_await_*() function charges the rate limits, and delays for at most as long as the caller's deadline

@@ -5,6 +5,7 @@
 #include "api/limits/limits.h"
 
 #include "machine/machine.h"
+#include "server/gates.h"
 #include "server/server.h"
 #include "state/mvcc/footprint.h"
 #include "state/rule.h"
@@ -50,9 +51,8 @@ struct shares {
 
 struct pacing {
     uint64_t common_bytes; /* bytes in use of the common window */
-    struct list turns;     /* struct pace_lane: the lanes with waiting writes */
     uint64_t turn_count;   /* the number of slots ever taken from the common window */
-    struct map lanes;
+    size_t waiting_count;  /* writes at GATE_TENANT_WINDOW */
     struct task step;
 };
 
@@ -135,9 +135,9 @@ struct limit_state {
     /* Lists of struct limit_wait. */
     struct list waits;       /* that were judged by the current rules, in order of arrival */
     struct list stale_waits; /* that were judged by earlier rules */
-    struct list ready_waits; /* that are due, and first in their lanes */
-    struct map lanes;
-    struct task wait_step;
+    uint64_t rules_serial;   /* counts the changes that have made waits stale */
+    struct task replan_step;
+    struct gate_queue waiters; /* for work that is not a server request; it has only GATE_RATE */
     size_t wait_count;
     uint64_t waiting_bytes;
     struct metric *waiting_gauge;
@@ -282,13 +282,20 @@ void accounts__count_connection(const struct limit_match *match, struct http_ori
 
 /* ---- waits.c --------------------------------------------------------------------------------- */
 
+extern const struct gate waits__gate;
+
 void waits__init(struct limit_state *state);
 void waits__fini(struct limit_state *state);
 void waits__rules_changed(struct limit_state *state);
 /* Returns true if the demand would have to wait for too long. Charges nothing. */
 bool waits__rejects(struct limit_state *state, const struct caller *caller,
                     const struct demand *demand, struct errbuf *why);
-/* Charges the demand unless it is rejected. */
+/* Charges the demand unless it is rejected. After LIMIT_DELAYED, `entry` must enter GATE_RATE of `queue`. */
+enum limit_verdict waits__charge(struct limit_state *state, const struct caller *caller,
+                                 const struct demand *demand, struct limit_waiter *waiter,
+                                 const struct gate_queue *queue, struct gate_entry *entry,
+                                 struct errbuf *why);
+/* The same for work that is not a server request, which it also queues. */
 enum limit_verdict waits__admit(struct limit_state *state, const struct caller *caller,
                                 const struct demand *demand, struct limit_waiter *waiter,
                                 struct errbuf *why);
@@ -333,29 +340,13 @@ struct pace_slot {
     struct loaded_rule *tenant; /* holds a reference; NULL: the window is the common one */
 };
 
-/* Embed it, zeroed, and set the first two fields. */
-struct paced_write {
-    const struct server_request *request;
-    /* Called when the wait ends. Without a slot, the write must be rejected. */
-    void (*resume)(struct paced_write *write, bool has_slot);
-    struct pace_slot slot;
-    struct pace_slot wanted; /* while it waits; `tenant` is NULL if it needs no slot */
-    struct pace_lane *lane;  /* NULL unless it waits */
-    struct limit_state *state;
-    struct list link;
-    struct timer timeout;
-};
+extern const struct gate pacing__gate;
 
 void pacing__init(struct limit_state *state);
 void pacing__stop(struct limit_state *state);
 void pacing__fini(struct limit_state *state);
 uint64_t pacing__other_members(const struct limit_state *state);
 uint64_t pacing__window(const struct limit_state *state);
-/* Returns true if the request may proceed now. Otherwise resume() follows from the event loop. */
-bool pacing__enter(struct limit_state *state, const struct caller *caller,
-                   struct paced_write *write);
-/* Ends a wait without resume(). */
-void pacing__leave(struct paced_write *write);
 /* Safe to repeat. */
 void pacing__release(struct limit_state *state, struct pace_slot *slot);
 
@@ -382,5 +373,36 @@ void quotas__complete(struct limit_state *state, struct quota_write *write, stru
 void quotas__retry_barrier(struct limit_state *state);
 void quotas__open(struct limit_state *state);
 void quotas__close(struct limit_state *state);
+
+/* ---- limits.c -------------------------------------------------------------------------------- */
+
+/* The state of one request at the gates of limits. It lives in the request's arena. */
+struct limit_ticket {
+    struct limit_state *state;
+    struct server_request *request;
+    struct caller caller;
+    request_done_fn *done; /* the caller's callback, which ticket_done() wraps */
+    /* GATE_RATE */
+    struct limit_waiter waiter; /* the `context` of the request's gate entry */
+    struct limit_match readers; /* the accounts charged for bytes read; retained */
+    uint64_t read_bytes;        /* charged in advance */
+    /* GATE_TENANT_WINDOW */
+    struct pace_slot slot;
+    struct pace_slot wanted; /* while it waits; `tenant` is NULL if it needs no slot */
+    struct timer timeout;    /* of that wait */
+    bool is_released;        /* It has the slot that it waited for. */
+    /* GATE_QUOTA */
+    struct quota_write *write; /* may be NULL */
+};
+
+static inline struct limit_ticket *limits__ticket(const struct gate_entry *entry)
+{
+    return CONTAINER_OF(entry->context, struct limit_ticket, waiter);
+}
+
+/* Returns the key of the lane of the caller's user and connection. */
+uint64_t limits__lane(const struct limit_state *state, const struct caller *caller);
+/* Checks a request again at the end of a delay. Returns GATE_PASS, or GATE_REJECT if it has ended the request. */
+enum gate_verdict limits__resume(struct limit_ticket *ticket);
 
 #endif

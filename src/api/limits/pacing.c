@@ -7,14 +7,13 @@
  *   - One is divided equally among the tenants, so that a quiet tenant never waits for a busy one.
  *   - The common window takes the writes that do not fit there. When empty, it takes one write of any size.
  *
- * A write that fits neither waits, before its quotas are checked, in a "lane": the FIFO queue of its user and
- * connection. Later writes of that user and connection queue behind it. The tenants take turns at the common window.
+ * GATE_TENANT_WINDOW (server/gates.h) holds a write that fits neither, before its quotas are checked. Later writes of
+ * its user and connection wait in its lane. The tenants take turns at the common window.
  *
  * The limits on requests in flight bound the memory of waiting writes (docs/reference/limits.md). */
 #include "api/limits/limits_priv.h"
 
 #include "base/budget.h"
-#include "base/digest.h"
 #include "codec/proto/pb.h"
 
 /* A window is --quota-backend-bytes divided by this, and by the number of other members. */
@@ -27,13 +26,6 @@
 #define STEP_LANES_MAX 16384
 /* The revisions, version and lease of a row take at most this much. */
 #define ROW_FIELDS_BYTES 64
-
-/* The waiting writes of one user on one connection, in order of arrival. */
-struct pace_lane {
-    struct list link; /* in pacing.turns */
-    struct map_node node;
-    struct list writes; /* struct paced_write */
-};
 
 uint64_t pacing__other_members(const struct limit_state *state)
 {
@@ -94,9 +86,9 @@ static struct pace_slot slot_needed(const struct limit_state *state,
 
 /* Takes the wanted slot from the tenant's own part of a window, or else, if allowed, from the common window. Returns
  * false if the write has to wait. */
-static bool take_slot(struct limit_state *state, struct paced_write *write, struct pace_slot sizing,
-                      bool may_use_common)
+static bool take_slot(struct limit_ticket *ticket, struct pace_slot sizing, bool may_use_common)
 {
+    struct limit_state *state = ticket->state;
     struct pacing *pacing = &state->pacing;
     if (sizing.tenant == NULL || state->shares.tenant_count == 0) {
         return true;
@@ -105,7 +97,7 @@ static bool take_slot(struct limit_state *state, struct paced_write *write, stru
     uint64_t *own = &sizing.tenant->quota.share.window_bytes;
     if (*own + sizing.bytes <= window / state->shares.tenant_count) {
         *own += sizing.bytes;
-        write->slot = (struct pace_slot){sizing.bytes, rules__ref(sizing.tenant)};
+        ticket->slot = (struct pace_slot){sizing.bytes, rules__ref(sizing.tenant)};
         return true;
     }
     if (!may_use_common ||
@@ -114,14 +106,14 @@ static bool take_slot(struct limit_state *state, struct paced_write *write, stru
     }
     pacing->common_bytes += sizing.bytes;
     sizing.tenant->quota.share.last_turn = ++pacing->turn_count;
-    write->slot = (struct pace_slot){.bytes = sizing.bytes};
+    ticket->slot = (struct pace_slot){.bytes = sizing.bytes};
     return true;
 }
 
 /* Schedules pacing_step() if any write waits. */
 static void schedule_step(struct limit_state *state)
 {
-    if (!list_empty(&state->pacing.turns)) {
+    if (state->pacing.waiting_count > 0) {
         loop_task_add(state->loop, LOOP_INPUT, &state->pacing.step);
     }
 }
@@ -140,129 +132,125 @@ void pacing__release(struct limit_state *state, struct pace_slot *slot)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-static bool lane_is_of(const struct map_node *node, const void *hash)
+/* Ends a wait. Without a slot, the write is rejected. */
+static void end_wait(struct limit_ticket *ticket, bool has_slot)
 {
-    return node->hash == *(const uint64_t *)hash;
+    if (has_slot) {
+        ticket->is_released = true;
+        gate_queue_poll(&ticket->request->gate_entry);
+    } else {
+        server_reject(ticket->state->server, ticket->request,
+                      ticket->state->is_stopping ? STATUS_NOT_SERVING : STATUS_TOO_MANY_REQUESTS);
+    }
 }
 
-void pacing__leave(struct paced_write *write)
+static void pacing_on_timeout(struct timer *timer)
 {
-    struct limit_state *state = write->state;
-    struct pace_lane *lane = write->lane;
-    timer_stop(state->loop, &write->timeout);
-    list_del(&write->link);
-    write->lane = NULL;
-    if (write->wanted.tenant != NULL) {
-        rules__unref(&write->wanted.tenant);
+    struct limit_ticket *ticket = CONTAINER_OF(timer, struct limit_ticket, timeout);
+    /* The earlier writes of its lane have timed out before it. */
+    ASSERT(gate_entry_earlier(&ticket->request->gate_entry) == NULL);
+    (void)rules__refresh(ticket->state);
+    end_wait(ticket, take_slot(ticket, ticket->wanted, true));
+}
+
+/* Gives a slot to the head of some lane and returns its ticket, or NULL if none fits. The common window goes
+ * to the tenant that used it least recently, however many connections the others have. That tenant keeps its turn
+ * until its write fits, so that small writes cannot starve a large one. */
+static struct limit_ticket *take_next(const struct gate_queue *queue)
+{
+    struct limit_ticket *next = NULL;
+    for (struct gate_entry *head = gate_queue_first_head(queue, GATE_TENANT_WINDOW); head != NULL;
+         head = gate_queue_next_head(head)) {
+        struct limit_ticket *ticket = limits__ticket(head);
+        work_count(2 * WORK_NODE_STEPS); /* the lane and its head */
+        if (take_slot(ticket, ticket->wanted, false)) {
+            return ticket;
+        }
+        if (next == NULL || ticket->wanted.tenant->quota.share.last_turn <
+                                next->wanted.tenant->quota.share.last_turn) {
+            next = ticket;
+        }
     }
-    if (list_empty(&lane->writes)) {
-        map_remove(&state->pacing.lanes, &lane->node);
-        list_del(&lane->link);
-        mem_free(lane);
+    return next != NULL && take_slot(next, next->wanted, true) ? next : NULL;
+}
+
+/* Releases the waiting writes that fit now. During shutdown, it also fails those that do not fit. */
+static void pacing_step(struct task *task)
+{
+    struct limit_state *state = CONTAINER_OF(task, struct limit_state, pacing.step);
+    const struct gate_queue *queue = server_gates(state->server);
+    (void)rules__refresh(state);
+    /* Each take_next() may visit every lane, so the count falls from about STEP_WRITES_MAX as the lanes increase. */
+    size_t lanes = gate_queue_lane_count(queue, GATE_TENANT_WINDOW);
+    size_t count = 1 + STEP_LANES_MAX / (lanes + STEP_LANES_MAX / STEP_WRITES_MAX);
+    for (size_t i = 0; i < count && state->pacing.waiting_count > 0; i++) {
+        struct limit_ticket *ticket = take_next(queue);
+        if (ticket != NULL) {
+            end_wait(ticket, true);
+        } else if (state->is_stopping) {
+            end_wait(limits__ticket(gate_queue_first_head(queue, GATE_TENANT_WINDOW)), false);
+        } else {
+            return;
+        }
+    }
+}
+
+/* A new write may use the common window only if nobody waits. A waiting one gets its slot from pacing_step(). */
+static enum gate_verdict pacing_poll(void *, struct gate_entry *entry)
+{
+    struct limit_ticket *ticket = limits__ticket(entry);
+    const struct limit_state *state = ticket->state;
+    if (gate_entry_is_waiting(entry)) {
+        return ticket->is_released ? limits__resume(ticket) : GATE_HOLD;
+    }
+    bool has_slot =
+        state->shares.tenant_count == 0 ||
+        take_slot(ticket, slot_needed(state, ticket->request), state->pacing.waiting_count == 0);
+    return has_slot ? GATE_PASS : GATE_HOLD;
+}
+
+static uint64_t pacing_lane(const struct gate_entry *entry)
+{
+    const struct limit_ticket *ticket = limits__ticket(entry);
+    return limits__lane(ticket->state, &ticket->caller);
+}
+
+static void pacing_join(void *, struct gate_entry *entry)
+{
+    struct limit_ticket *ticket = limits__ticket(entry);
+    struct limit_state *state = ticket->state;
+    ticket->wanted = slot_needed(state, ticket->request);
+    if (ticket->wanted.tenant != NULL) {
+        (void)rules__ref(ticket->wanted.tenant);
+    }
+    state->pacing.waiting_count++;
+    timer_init(&ticket->timeout, pacing_on_timeout);
+    timer_start(state->loop, &ticket->timeout, loop_now(state->loop) + WAIT_NS);
+    if (state->is_stopping) {
+        schedule_step(state);
+    }
+    quotas__retry_barrier(state); /* Abandoned writes may fill the window. */
+}
+
+static void pacing_leave(void *, struct gate_entry *entry)
+{
+    struct limit_ticket *ticket = limits__ticket(entry);
+    struct limit_state *state = ticket->state;
+    ASSERT(state->pacing.waiting_count > 0);
+    state->pacing.waiting_count--;
+    timer_stop(state->loop, &ticket->timeout);
+    if (ticket->wanted.tenant != NULL) {
+        rules__unref(&ticket->wanted.tenant);
     }
     rules__update_is_active(state);
     schedule_step(state);
 }
 
-static void pacing_on_timeout(struct timer *timer)
-{
-    struct paced_write *write = CONTAINER_OF(timer, struct paced_write, timeout);
-    (void)rules__refresh(write->state);
-    bool has_slot = take_slot(write->state, write, write->wanted, true);
-    pacing__leave(write);
-    write->resume(write, has_slot);
-}
-
-static struct paced_write *first_write(struct list *lane_link)
-{
-    return CONTAINER_OF(CONTAINER_OF(lane_link, struct pace_lane, link)->writes.next,
-                        struct paced_write, link);
-}
-
-/* Gives a slot to the first write of some lane and returns that write, or NULL if none fits. The common window goes
- * to the tenant that used it least recently, however many connections the others have. That tenant keeps its turn
- * until its write fits, so that small writes cannot starve a large one. */
-static struct paced_write *take_next(struct limit_state *state)
-{
-    struct paced_write *next = NULL;
-    LIST_FOR_EACH (&state->pacing.turns, link) {
-        struct paced_write *write = first_write(link);
-        work_count(WORK_NODE_STEPS);
-        if (take_slot(state, write, write->wanted, false)) {
-            return write;
-        }
-        if (next == NULL || write->wanted.tenant->quota.share.last_turn <
-                                next->wanted.tenant->quota.share.last_turn) {
-            next = write;
-        }
-    }
-    return next != NULL && take_slot(state, next, next->wanted, true) ? next : NULL;
-}
-
-/* Resumes the waiting writes that fit now. During shutdown, it also fails those that do not fit. */
-static void pacing_step(struct task *task)
-{
-    struct limit_state *state = CONTAINER_OF(task, struct limit_state, pacing.step);
-    struct list *turns = &state->pacing.turns;
-    (void)rules__refresh(state);
-    /* Each take_next() may visit every lane, so the count falls from about STEP_WRITES_MAX as the lanes increase. */
-    size_t count =
-        1 + STEP_LANES_MAX / (state->pacing.lanes.count + STEP_LANES_MAX / STEP_WRITES_MAX);
-    for (size_t i = 0; i < count && !list_empty(turns); i++) {
-        struct paced_write *write = take_next(state);
-        bool has_slot = write != NULL;
-        if (!has_slot && !state->is_stopping) {
-            return;
-        }
-        write = has_slot ? write : first_write(turns->next);
-        /* Move the lane to the back, so that lanes are served round robin. */
-        list_del(&write->lane->link);
-        list_add_tail(turns, &write->lane->link);
-        pacing__leave(write);
-        write->resume(write, has_slot);
-    }
-}
-
-bool pacing__enter(struct limit_state *state, const struct caller *caller,
-                   struct paced_write *write)
-{
-    struct pacing *pacing = &state->pacing;
-    bool has_no_waiters = list_empty(&pacing->turns);
-    if (!request_is_write(write->request->kind) ||
-        (has_no_waiters && state->shares.tenant_count == 0)) {
-        return true;
-    }
-    uint64_t hash = hash64(state->seed ^ caller->origin->connection, caller->user);
-    struct map_node *node = map_find(&pacing->lanes, hash, lane_is_of, &hash);
-    const struct pace_slot wanted = slot_needed(state, write->request);
-    /* Proceed unless the write's lane already has a queue. Use the common window only if nobody waits. */
-    if (node == NULL && take_slot(state, write, wanted, has_no_waiters)) {
-        return true;
-    }
-    if (node == NULL) {
-        struct pace_lane *lane = NEW(struct pace_lane);
-        list_init(&lane->writes);
-        list_add_tail(&pacing->turns, &lane->link);
-        node = &lane->node;
-        map_insert(&pacing->lanes, node, hash);
-    }
-    write->state = state;
-    write->wanted =
-        (struct pace_slot){wanted.bytes, wanted.tenant == NULL ? NULL : rules__ref(wanted.tenant)};
-    write->lane = CONTAINER_OF(node, struct pace_lane, node);
-    list_add_tail(&write->lane->writes, &write->link);
-    timer_init(&write->timeout, pacing_on_timeout);
-    timer_start(state->loop, &write->timeout, loop_now(state->loop) + WAIT_NS);
-    if (state->is_stopping) {
-        schedule_step(state);
-    }
-    return false;
-}
+const struct gate pacing__gate = {
+    .poll = pacing_poll, .lane = pacing_lane, .join = pacing_join, .leave = pacing_leave};
 
 void pacing__init(struct limit_state *state)
 {
-    list_init(&state->pacing.turns);
-    map_init(&state->pacing.lanes);
     task_init(&state->pacing.step, pacing_step);
 }
 
@@ -273,8 +261,7 @@ void pacing__stop(struct limit_state *state)
 
 void pacing__fini(struct limit_state *state)
 {
-    ASSERT(list_empty(&state->pacing.turns));
+    ASSERT(state->pacing.waiting_count == 0);
     ASSERT(state->pacing.common_bytes == 0);
     loop_task_remove(&state->pacing.step);
-    map_fini(&state->pacing.lanes);
 }

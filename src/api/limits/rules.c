@@ -400,7 +400,7 @@ static size_t sort_by_scope(struct limit_state *state)
 void rules__update_is_active(struct limit_state *state)
 {
     state->limits->is_active = state->is_stale || state->all.count > 0 || state->wait_count > 0 ||
-                               !list_empty(&state->pacing.turns);
+                               state->pacing.waiting_count > 0;
 }
 
 bool rules__refresh(struct limit_state *state)

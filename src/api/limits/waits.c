@@ -1,4 +1,4 @@
-/* Delays requests that exceed a rate limit, and releases them when their client's token buckets allow.
+/* GATE_RATE (server/gates.h): holds requests that exceed a rate limit until their client's token buckets allow.
  *
  * A request is charged when it arrives, and is due when the debt before it has been repaid. At 10 requests per
  * second, a burst of 13 is served as 10 immediately, and one each after 0.1, 0.2 and 0.3 s. The delay is therefore
@@ -6,19 +6,19 @@
  * request's "plan" (accounts.c) lists the accounts that it is charged to and the delay of each; plan.slowest is the
  * longest delay, and its `rule` is NULL if there is none.
  *
- * A "lane" is a FIFO queue of waits, identified by a hash. There are two kinds:
+ * The gate has two kinds of lanes. Anything else that waits needs no order.
  *   - The writes of one user on one connection. Due times alone would reorder them, because writes can depend on
  *     different buckets, and a refund shortens only the delays of later arrivals.
  *   - The new watchers of the same accounts. Each is charged only when it becomes the first. A watcher may wait for
  *     any time, so charging it on arrival would let the debt grow until every request is rejected.
  *
  * The life of a wait:
- *   1. waits__admit() creates it, and starts its timer.
- *   2. When the timer has fired and it is first in its lane, it enters ready_waits.
- *   3. waits_step() frees it and calls the waiter's done().
+ *   1. waits__charge() creates it, and starts its timer.
+ *   2. It passes the gate when the timer has fired and it is the head of its lane.
+ *   3. waits_leave() frees it, and refunds its charge unless it has passed.
  * A change of the rules moves all waits to stale_waits, and replan() plans each again.
  *
- * The server does not know of a waiting request, so no timeout or stall detector sees the delay. */
+ * Watchers and downloads are not server requests, so they wait in a queue of their own, which has only this gate. */
 #include "api/limits/limits_priv.h"
 
 #include "base/digest.h"
@@ -27,10 +27,8 @@
  * account's bound holds about 2,000 small requests, and always one of any size. */
 #define ACCOUNT_BYTES_MAX ((uint64_t)8 * 1024 * 1024)
 #define MEMBER_BYTES_MAX ((uint64_t)64 * 1024 * 1024)
-/* One event-loop iteration replans or releases at most this many requests, and stops once it has released this many
- * bytes. */
+/* One event-loop iteration replans at most this many requests, and releases at most as many from a queue. */
 #define STEP_WAITS_MAX 256
-#define STEP_BYTES_MAX ((uint64_t)1024 * 1024)
 
 /* One delayed request. It is rejected if it could not start by `latest`. */
 struct limit_wait {
@@ -40,20 +38,22 @@ struct limit_wait {
     struct demand demand;
     struct limit_plan plan; /* holds references */
     mono_ns latest;
-    bool is_charged;        /* false only for a watcher that has not been first in its lane yet */
-    uint64_t lane;          /* the hash of its lane; 0: none */
-    struct timer timer;     /* runs until its own accounts allow it */
-    struct list link;       /* in state->waits or state->stale_waits */
-    struct list ready_link; /* in state->ready_waits, or in no list */
-    /* Its neighbors in its lane. The last of a lane is in state->lanes. */
-    struct limit_wait *earlier;
-    struct limit_wait *later;
-    struct map_node node;
+    bool is_charged; /* false only for a watcher that has not been first in its lane yet */
+    bool has_passed;
+    uint64_t rules_serial;    /* state->rules_serial when it was planned */
+    uint64_t lane;            /* the key of its lane */
+    struct gate_entry *entry; /* Its `context` is the waiter. */
+    struct timer timer;       /* runs until its own accounts allow it */
+    struct list link;         /* in state->waits or state->stale_waits */
 };
 
-/* ---- lanes ----------------------------------------------------------------------------------- */
+/* `entry` may be NULL. */
+static struct limit_wait *wait_of(const struct gate_entry *entry)
+{
+    return entry == NULL ? NULL : ((const struct limit_waiter *)entry->context)->wait;
+}
 
-/* Returns the hash of the request's lane, or 0 if it needs none. */
+/* Returns the key of the request's lane. */
 static uint64_t lane_of(const struct limit_state *state, const struct caller *caller,
                         const struct demand *demand, const struct limit_match *match)
 {
@@ -64,54 +64,9 @@ static uint64_t lane_of(const struct limit_state *state, const struct caller *ca
                 lane = hash64(lane, slice_of(&match->accounts[i]->serial, sizeof(uint64_t)));
             }
         }
-        return lane;
+        return lane != 0 ? lane : GATE_UNORDERED;
     }
-    return demand->is_ordered ? hash64(state->seed ^ caller->origin->connection, caller->user) : 0;
-}
-
-static bool lane_has_hash(const struct map_node *node, const void *hash)
-{
-    return node->hash == *(const uint64_t *)hash;
-}
-
-static struct limit_wait *lane_last(const struct limit_state *state, uint64_t lane)
-{
-    struct map_node *node = map_find(&state->lanes, lane, lane_has_hash, &lane);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct limit_wait, node);
-}
-
-/* Queues the wait for release if it is due and first in its lane. */
-static void enqueue_if_ready(struct limit_wait *wait)
-{
-    if (wait->earlier == NULL && !timer_running(&wait->timer)) {
-        list_add_tail(&wait->state->ready_waits, &wait->ready_link);
-        loop_task_add(wait->state->loop, LOOP_INPUT, &wait->state->wait_step);
-    }
-}
-
-static void lane_join(struct limit_wait *wait)
-{
-    if (wait->earlier != NULL) {
-        wait->earlier->later = wait;
-        map_remove(&wait->state->lanes, &wait->earlier->node);
-    }
-    map_insert(&wait->state->lanes, &wait->node, wait->lane);
-}
-
-static void lane_leave(struct limit_wait *wait)
-{
-    if (wait->earlier != NULL) {
-        wait->earlier->later = wait->later;
-    }
-    if (wait->later != NULL) {
-        wait->later->earlier = wait->earlier;
-        enqueue_if_ready(wait->later);
-        return;
-    }
-    map_remove(&wait->state->lanes, &wait->node);
-    if (wait->earlier != NULL) {
-        map_insert(&wait->state->lanes, &wait->earlier->node, wait->lane);
-    }
+    return demand->is_ordered ? limits__lane(state, caller) : GATE_UNORDERED;
 }
 
 /* ---- one wait -------------------------------------------------------------------------------- */
@@ -164,7 +119,7 @@ static void adopt_plan(struct limit_wait *wait, const struct limit_plan *plan)
         plan->match.accounts[i]->waiting_bytes += wait->demand.held_bytes;
         due = plan->delays[i].due > due && !state->is_stopping ? plan->delays[i].due : due;
     }
-    list_del(&wait->ready_link);
+    wait->rules_serial = state->rules_serial;
     list_add_tail(&state->waits, &wait->link);
     timer_start(state->loop, &wait->timer, due);
 }
@@ -181,24 +136,7 @@ static void release_plan(struct limit_plan *plan, const struct demand *demand)
 
 static void wait_on_due(struct timer *timer)
 {
-    enqueue_if_ready(CONTAINER_OF(timer, struct limit_wait, timer));
-}
-
-static void wait_free(struct limit_wait *wait)
-{
-    struct limit_state *state = wait->state;
-    if (wait->lane != 0) {
-        lane_leave(wait);
-    }
-    timer_stop(state->loop, &wait->timer);
-    list_del(&wait->link);
-    list_del(&wait->ready_link);
-    release_plan(&wait->plan, &wait->demand);
-    state->waiting_bytes -= wait->demand.held_bytes;
-    metric_set(state->waiting_gauge, (double)--state->wait_count);
-    rules__update_is_active(state);
-    wait->waiter->wait = NULL;
-    mem_free(wait);
+    gate_queue_wake(CONTAINER_OF(timer, struct limit_wait, timer)->entry);
 }
 
 /* Passes the charged accounts to the waiter, so that it can correct the estimate of bytes read later. */
@@ -222,16 +160,17 @@ bool waits__rejects(struct limit_state *state, const struct caller *caller,
     return true;
 }
 
-enum limit_verdict waits__admit(struct limit_state *state, const struct caller *caller,
-                                const struct demand *demand, struct limit_waiter *waiter,
-                                struct errbuf *why)
+enum limit_verdict waits__charge(struct limit_state *state, const struct caller *caller,
+                                 const struct demand *demand, struct limit_waiter *waiter,
+                                 const struct gate_queue *queue, struct gate_entry *entry,
+                                 struct errbuf *why)
 {
     mono_ns latest = latest_start(caller, demand, loop_now(state->loop));
     struct limit_plan plan;
     ASSERT(waiter->wait == NULL);
     accounts__plan(state, caller, demand, NULL, &plan);
     uint64_t lane = lane_of(state, caller, demand, &plan.match);
-    struct limit_wait *earlier = lane != 0 ? lane_last(state, lane) : NULL;
+    const struct limit_wait *earlier = wait_of(gate_queue_last(queue, GATE_RATE, lane));
     follow_lane(&plan, earlier);
     /* Reject a delayed request that would start too late, or for which no memory is left. */
     if (plan.slowest.rule != NULL &&
@@ -258,16 +197,12 @@ enum limit_verdict waits__admit(struct limit_state *state, const struct caller *
                                 .latest = latest,
                                 .is_charged = is_charged,
                                 .lane = lane,
-                                .earlier = earlier};
+                                .entry = entry};
     /* A new plan must not count it in report-only rules again. */
     wait->demand.skips_reports = true;
     timer_init(&wait->timer, wait_on_due);
     list_init(&wait->link);
-    list_init(&wait->ready_link);
     adopt_plan(wait, &plan);
-    if (lane != 0) {
-        lane_join(wait);
-    }
     state->waiting_bytes += demand->held_bytes;
     metric_set(state->waiting_gauge, (double)++state->wait_count);
     rules__count_delay(plan.slowest.rule, plan.slowest.bound, caller);
@@ -275,22 +210,31 @@ enum limit_verdict waits__admit(struct limit_state *state, const struct caller *
     return LIMIT_DELAYED;
 }
 
-void limit_waiter_cancel(struct limit_waiter *waiter)
+enum limit_verdict waits__admit(struct limit_state *state, const struct caller *caller,
+                                const struct demand *demand, struct limit_waiter *waiter,
+                                struct errbuf *why)
 {
-    if (waiter->wait != NULL) {
-        if (waiter->wait->is_charged) {
-            accounts__refund(&waiter->wait->plan.match, &waiter->wait->demand);
-        }
-        wait_free(waiter->wait);
+    enum limit_verdict verdict =
+        waits__charge(state, caller, demand, waiter, &state->waiters, &waiter->entry, why);
+    if (verdict == LIMIT_DELAYED) {
+        waiter->entry.context = waiter;
+        enum gate_verdict held =
+            gate_queue_enter(&state->waiters, &waiter->entry, GATE_BIT(GATE_RATE));
+        ASSERT(held == GATE_HOLD); /* Its timer runs. */
     }
+    return verdict;
 }
 
-/* ---- all waits ------------------------------------------------------------------------------- */
+void limit_waiter_cancel(struct limit_waiter *waiter)
+{
+    gate_queue_remove(&waiter->entry);
+}
 
 /* Plans a wait again, after a change of the rules or when an uncharged watcher becomes first in its lane. Charges
  * the accounts that it has not paid yet, or rejects it if it would now start too late. */
-static void replan(struct limit_wait *wait)
+static enum gate_verdict replan(struct limit_wait *wait)
 {
+    const struct limit_wait *earlier = wait_of(gate_entry_earlier(wait->entry));
     struct limit_plan old = wait->plan;
     struct limit_plan plan;
     mono_ns now = loop_now(wait->state->loop);
@@ -301,61 +245,109 @@ static void replan(struct limit_wait *wait)
         plan.slowest = old.slowest;
         plan.slowest.due = now;
     }
-    follow_lane(&plan, wait->earlier);
+    follow_lane(&plan, earlier);
     /* A request without bounds, such as the release of a lock, is never rejected. */
     if (plan.slowest.due > wait->latest && plan.slowest.due > now && wait->demand.bounds != 0) {
         struct limit_waiter *waiter = wait->waiter;
         struct errbuf why;
         rules__reject(plan.slowest.rule, plan.slowest.bound, &wait->caller, &why);
-        limit_waiter_cancel(waiter);
+        gate_queue_remove(wait->entry);
         waiter->done(waiter, &why);
-        return;
+        return GATE_REJECT;
     }
-    wait->is_charged |= wait->earlier == NULL;
+    wait->is_charged |= earlier == NULL;
     if (wait->is_charged) {
         accounts__charge(&plan, &wait->caller, &wait->demand);
     }
+    list_del(&wait->link);
     adopt_plan(wait, &plan);
     release_plan(&old, &wait->demand);
+    return GATE_HOLD;
 }
 
-/* Replans the stale waits, and then releases the ready ones, within the budget of one event-loop iteration. */
-static void waits_step(struct task *task)
+/* ---- the gate -------------------------------------------------------------------------------- */
+
+static enum gate_verdict waits_poll(void *, struct gate_entry *entry)
 {
-    struct limit_state *state = CONTAINER_OF(task, struct limit_state, wait_step);
-    uint64_t bytes = 0;
-    (void)rules__refresh(state);
-    for (size_t i = 0; i < STEP_WAITS_MAX && bytes < STEP_BYTES_MAX; i++) {
-        if (!list_empty(&state->stale_waits)) {
-            replan(CONTAINER_OF(list_pop(&state->stale_waits), struct limit_wait, link));
-            continue;
-        }
-        if (list_empty(&state->ready_waits)) {
-            return;
-        }
-        struct limit_wait *wait =
-            CONTAINER_OF(list_pop(&state->ready_waits), struct limit_wait, ready_link);
-        if (!wait->is_charged) {
-            list_del(&wait->link);
-            replan(wait);
-            continue;
-        }
-        struct limit_waiter *waiter = wait->waiter;
-        bytes += wait->demand.held_bytes;
-        report_payers(waiter, &wait->plan.match);
-        wait_free(wait);
-        waiter->done(waiter, NULL);
+    struct limit_wait *wait = wait_of(entry);
+    (void)rules__refresh(wait->state);
+    /* The new plan of a stale wait restarts its timer. */
+    if (timer_running(&wait->timer) || wait->rules_serial != wait->state->rules_serial) {
+        return GATE_HOLD;
     }
-    loop_task_add(state->loop, LOOP_INPUT, task);
+    if (!wait->is_charged) {
+        return replan(wait);
+    }
+    wait->has_passed = true;
+    report_payers(wait->waiter, &wait->plan.match);
+    return GATE_PASS;
+}
+
+static enum gate_verdict waits_poll_request(void *ctx, struct gate_entry *entry)
+{
+    enum gate_verdict verdict = waits_poll(ctx, entry);
+    return verdict == GATE_PASS ? limits__resume(limits__ticket(entry)) : verdict;
+}
+
+static uint64_t waits_lane(const struct gate_entry *entry)
+{
+    return wait_of(entry)->lane;
+}
+
+static uint64_t waits_cost(const struct gate_entry *entry)
+{
+    return MAX(wait_of(entry)->demand.held_bytes, GATE_STEP_BYTES / STEP_WAITS_MAX);
+}
+
+static void waits_leave(void *, struct gate_entry *entry)
+{
+    struct limit_wait *wait = wait_of(entry);
+    struct limit_state *state = wait->state;
+    if (wait->is_charged && !wait->has_passed) {
+        accounts__refund(&wait->plan.match, &wait->demand);
+    }
+    timer_stop(state->loop, &wait->timer);
+    list_del(&wait->link);
+    release_plan(&wait->plan, &wait->demand);
+    state->waiting_bytes -= wait->demand.held_bytes;
+    metric_set(state->waiting_gauge, (double)--state->wait_count);
+    rules__update_is_active(state);
+    wait->waiter->wait = NULL;
+    mem_free(wait);
+}
+
+static void waits_on_passed(void *, struct gate_entry *entry)
+{
+    struct limit_waiter *waiter = entry->context;
+    waiter->done(waiter, NULL);
+}
+
+const struct gate waits__gate = {
+    .poll = waits_poll_request, .lane = waits_lane, .leave = waits_leave, .cost = waits_cost};
+static const struct gate waiter_gate = {
+    .poll = waits_poll, .lane = waits_lane, .leave = waits_leave, .cost = waits_cost};
+
+/* ---- all waits ------------------------------------------------------------------------------- */
+
+static void replan_stale_waits(struct task *task)
+{
+    struct limit_state *state = CONTAINER_OF(task, struct limit_state, replan_step);
+    (void)rules__refresh(state);
+    for (size_t i = 0; i < STEP_WAITS_MAX && !list_empty(&state->stale_waits); i++) {
+        (void)replan(CONTAINER_OF(list_pop(&state->stale_waits), struct limit_wait, link));
+    }
+    if (!list_empty(&state->stale_waits)) {
+        loop_task_add(state->loop, LOOP_INPUT, task);
+    }
 }
 
 void waits__init(struct limit_state *state)
 {
     list_init(&state->waits);
     list_init(&state->stale_waits);
-    list_init(&state->ready_waits);
-    map_init(&state->lanes);
-    task_init(&state->wait_step, waits_step);
+    task_init(&state->replan_step, replan_stale_waits);
+    gate_queue_init(&state->waiters, state->loop, waits_on_passed, state);
+    gate_queue_set(&state->waiters, GATE_RATE, &waiter_gate);
     state->waiting_gauge = metrics_gauge(state->metrics, "etcdc_limit_waiting_requests",
                                          "Requests that a rate limit is delaying.", "");
 }
@@ -364,8 +356,8 @@ void waits__fini(struct limit_state *state)
 {
     ASSERT(state->wait_count == 0);
     ASSERT(state->waiting_bytes == 0);
-    loop_task_remove(&state->wait_step);
-    map_fini(&state->lanes);
+    loop_task_remove(&state->replan_step);
+    gate_queue_fini(&state->waiters);
 }
 
 void waits__rules_changed(struct limit_state *state)
@@ -375,6 +367,7 @@ void waits__rules_changed(struct limit_state *state)
          * arrived after the replanned ones. */
         list_splice(&state->waits, &state->stale_waits);
         list_splice(&state->stale_waits, &state->waits);
-        loop_task_add(state->loop, LOOP_INPUT, &state->wait_step);
+        state->rules_serial++;
+        loop_task_add(state->loop, LOOP_INPUT, &state->replan_step);
     }
 }

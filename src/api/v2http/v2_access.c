@@ -288,16 +288,18 @@ struct caller v2_access_caller(const struct v2_access *access)
                            .is_prepaid = access->key.data == NULL};
 }
 
-static void cancel_delay(struct http_request *, bool is_gone, void *request)
+static void cancel_delay(struct http_request *, bool is_gone, void *ctx)
 {
-    if (is_gone) {
-        (void)limits_cancel(request, STATUS_CANCELED);
+    const struct v2_access *access = ctx;
+    if (is_gone && server_request_is_delayed(access->submitted)) {
+        server_cancel(access->web->api->server, access->submitted, STATUS_CANCELED);
     }
 }
 
-void v2_access_submit(const struct v2_access *access, struct server_request *request)
+void v2_access_submit(struct v2_access *access, struct server_request *request)
 {
     const struct caller caller = v2_access_caller(access);
-    http_on_gone(access->http, cancel_delay, request);
+    access->submitted = request;
+    http_on_gone(access->http, cancel_delay, access);
     api__submit(access->web->api, &caller, request);
 }

@@ -89,6 +89,7 @@ struct v2_access {
     uint8_t digest[32];
     bool is_authenticated; /* `user` is authenticated */
     struct arena *recheck; /* scratch memory during v2_access_still_allows(), else NULL */
+    struct server_request *submitted; /* by v2_access_submit() */
 };
 /* Authenticates the request, checks its permission, and calls access->done(). */
 void v2_access_check(struct v2_access *access);
@@ -97,7 +98,7 @@ void v2_access_check(struct v2_access *access);
 bool v2_access_still_allows(struct v2_access *access);
 struct caller v2_access_caller(const struct v2_access *access);
 /* api__submit() for a request that v2_access_check() has allowed. */
-void v2_access_submit(const struct v2_access *access, struct server_request *request);
+void v2_access_submit(struct v2_access *access, struct server_request *request);
 bool v2_auth_is_enabled(const struct web *web);
 
 /* ---- paths ----------------------------------------------------------------------------------- */

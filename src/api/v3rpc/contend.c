@@ -150,10 +150,10 @@ void errand_cancel(struct grpc_call *call, enum grpc_status why)
 {
     struct errand *errand = grpc_call_data(call);
     ASSERT(errand->is_out); /* else it is finished */
-    api__cancel(errand->api, &errand->request,
-                why == GRPC_DEADLINE_EXCEEDED ? STATUS_DEADLINE_EXCEEDED
-                : why == GRPC_UNAVAILABLE     ? STATUS_STOPPED
-                                              : STATUS_CANCELED);
+    server_cancel(errand->api->server, &errand->request,
+                  why == GRPC_DEADLINE_EXCEEDED ? STATUS_DEADLINE_EXCEEDED
+                  : why == GRPC_UNAVAILABLE     ? STATUS_STOPPED
+                                                : STATUS_CANCELED);
 }
 
 /* ---- messages ------------------------------------------------------------------------------- */
@@ -702,9 +702,9 @@ static void contender_abandon(struct contender *c, enum status why)
     c->canceled = why;
     if (!errand->is_out) {
         give_up(c);
-    } else if (!limits_cancel(&errand->request, why) && errand->next != taken_away &&
-               errand->next != deleted_if_unmarked &&
-               server_request_is_revocable(&errand->request)) {
+    } else if (server_request_is_delayed(&errand->request) ||
+               (errand->next != taken_away && errand->next != deleted_if_unmarked &&
+                server_request_is_revocable(&errand->request))) {
         server_cancel(errand->api->server, &errand->request, why);
     }
 }

@@ -627,7 +627,7 @@ static void on_cancel(struct grpc_call *call, enum grpc_status why)
         rpc__finish_status(call, status);
         return;
     }
-    api__cancel(rpc__api(call), &rpc->request, status);
+    server_cancel(rpc__api(call)->server, &rpc->request, status);
 }
 
 static const struct grpc_handler unary_handler = {

@@ -326,7 +326,7 @@ static void on_cancel(struct grpc_call *call, enum grpc_status why)
         end_reading(stream);
         rpc__finish(call, why, "");
     } else {
-        api__cancel(rpc__api(call), &stream->request, rpc__cancel_status(why));
+        server_cancel(rpc__api(call)->server, &stream->request, rpc__cancel_status(why));
     }
 }
 

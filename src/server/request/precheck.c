@@ -47,7 +47,7 @@ static struct txn_traits traits_of(const Etcdserverpb__TxnRequest *txn)
     return traits;
 }
 
-/* Returns true if the Txn can be proposed without a dry run (held.c). A dry run is needed if the Txn might fail on
+/* Returns true if the Txn can be proposed without a dry run (dry_run.c). A dry run is needed if the Txn might fail on
  * etcd.c, while some release of upstream etcd would apply it. */
 static bool txn_needs_no_dry_run(const struct machine *machine, const Etcdserverpb__TxnRequest *txn)
 {

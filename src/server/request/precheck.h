@@ -2,7 +2,7 @@
  * not enter the log, even without upstream members: one may join later, or replay the WAL after a rollback.
  *
  * The member's state may be stale, so a write that fails here is checked again after a read index; see
- * server/request/held.c.
+ * GATE_READ_INDEX in server/runtime/admission.c.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_REQUEST_PRECHECK_H

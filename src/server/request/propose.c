@@ -93,8 +93,8 @@ struct raft_payload *server__encode(struct server *server, struct server_request
 }
 
 /* Compatibility: the limit applies to the entry as upstream would write it, without a dialect. */
-bool server__is_too_large(const struct server *server, const struct server_request *request,
-                          const struct raft_payload *payload)
+static bool is_too_large(const struct server *server, const struct server_request *request,
+                         const struct raft_payload *payload)
 {
     uint64_t limit = server->config->max_request_bytes;
     if (payload->len > limit &&
@@ -102,6 +102,17 @@ bool server__is_too_large(const struct server *server, const struct server_reque
         limit += pbwire_uint_size(HEADER_DIALECT, request->dialect + 1);
     }
     return payload->len > limit;
+}
+
+enum status server__encode_write(struct server *server, struct server_request *request)
+{
+    struct raft_payload *payload = server__encode(server, request);
+    if (is_too_large(server, request, payload)) {
+        raft_payload_unref(&payload);
+        return STATUS_REQUEST_TOO_LARGE;
+    }
+    server__attach(server, request, payload);
+    return STATUS_OK;
 }
 
 uint64_t server__request_id(struct slice entry)

@@ -90,7 +90,10 @@ void server__finish(struct server *server, struct server_request *request, enum 
 {
     ASSERT(request_may_end_with(request, status));
     server__detach(server, request);
-    server__end_hold(server, request);
+    if (gate_entry_is_waiting(&request->gate_entry)) {
+        gate_queue_remove(&request->gate_entry);
+        server__kick(server);
+    }
     if (request->read != NULL) {
         request->read->drop(request->read);
         request->read = NULL;

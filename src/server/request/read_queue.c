@@ -2,7 +2,7 @@
  * linearizable ones (CONFIRMED) whose read index is applied.
  *
  * A read of bounded cost, such as that of one key or most lease renewals, runs in the order of arrival. Any other
- * read runs in steps, and so does the check of a held write (held.c). It moves to state RANGING, and waits in a
+ * read runs in steps, and so does the check of a write (dry_run.c). It moves to state RANGING, and waits in a
  * lane: one of 64 queues, chosen by the hash of its connection. Lanes take turns, and so do the reads of a lane, one
  * step each. So a backlog of costly reads delays a read in another lane by only one step for each busy lane.
  *
@@ -167,8 +167,6 @@ static void run_metered(struct server *server, struct server_request *request)
     if (request->read == NULL && !request->is_forwarded &&
         permit_must_wait(server->machine, &request->who, request->kind, request->message)) {
         postpone_for_entry(server, request);
-    } else if (request->read == NULL && request_is_write(request->kind)) {
-        server__check_held(server, request);
     } else if (request->read == NULL) {
         admit_and_run(server, request);
     } else {
@@ -244,7 +242,6 @@ void server__run_reads(struct server *server)
     bool has_run_confirmed = run_ready(server, REQUEST_CONFIRMED, 2 * quarter);
     bool has_run_local = run_ready(server, REQUEST_LOCAL, quarter);
     run_lanes(server);
-    server__release_held(server);
     server__resume_changes(server);
     has_run_confirmed = has_run_confirmed || run_ready(server, REQUEST_CONFIRMED, 0);
     has_run_local = has_run_local || run_ready(server, REQUEST_LOCAL, 0);

@@ -10,13 +10,13 @@ void requests_open(struct server *server, const struct request_hooks *hooks)
     struct requests *requests = NEW(struct requests);
     ASSERT(server->requests == NULL);
     requests->hooks = *hooks;
+    gate_queue_init(&requests->gates, server->loop, server__on_gates_passed, server);
     map_init(&requests->proposed);
     for (size_t i = 0; i < REQUEST_STATE_COUNT; i++) {
         list_init(&requests->in_state[i]);
     }
     for (size_t i = 0; i < READ_LANES; i++) {
         list_init(&requests->lanes[i]);
-        list_init(&requests->held[i]);
     }
     list_init(&requests->lease_forward_queue);
     list_init(&requests->sources);
@@ -72,6 +72,11 @@ struct list *requests_in(const struct server *server, enum request_state state)
     return &server->requests->in_state[state];
 }
 
+struct gate_queue *server_gates(const struct server *server)
+{
+    return &server->requests->gates;
+}
+
 void requests_stop(struct server *server)
 {
     signed_tokens_stop(server->requests->signed_tokens);
@@ -89,6 +94,7 @@ void requests_free(struct server *server)
     tokens_free(&requests->tokens);
     signed_tokens_free(&requests->signed_tokens);
     read_ahead_pool_free(&requests->read_ahead);
+    gate_queue_fini(&requests->gates);
     map_fini(&requests->proposed);
     mem_free(requests);
     server->requests = NULL;

@@ -1,13 +1,15 @@
 /* The request path: the interface of this directory to the rest of the server. A request enters through submit.c,
- * waits in queue.c, and is served through the Raft log (propose.c) or from this member's own state. The declarations
- * are grouped by the file that defines them.
+ * passes its gates, waits in queue.c, and is served through the Raft log (propose.c) or from this member's own state.
+ * The declarations are grouped by the file that defines them.
  *
- * The request path does not depend on background tasks; they take part through `struct request_hooks`.
+ * The request path does not depend on the later layers. They register gates (server/gates.h), and take part in reads
+ * and membership changes through `struct request_hooks`.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_REQUEST_REQUESTS_H
 #define SERVER_REQUEST_REQUESTS_H
 
+#include "server/gates.h"
 #include "server/request/states.h"
 #include "server/server_priv.h"
 #include "state/entry_form.h"
@@ -24,17 +26,8 @@ struct read_attempts {
 
 /* None may be NULL. */
 struct request_hooks {
-    /* Returns true while this member rejects clients. */
-    bool (*is_fenced)(const struct server *server);
     /* Returns true if that member is known to store no entries, because its disk is full. */
     bool (*is_out_of_space)(const struct server *server, raft_id id);
-    /* Returns why a write may not be proposed, or STATUS_OK. It may complete the request's message. */
-    enum status (*admit_write)(struct server *server, struct server_request *request);
-    /* Returns true if admit_write() depends on the keys, and must be repeated once this member has caught up. */
-    bool (*admission_depends_on_keys)(const struct server *server,
-                                      const struct server_request *request);
-    /* Returns true while no write may be proposed. */
-    bool (*holds_writes)(const struct server *server);
     /* Checks a membership change, and proposes it, finishes it, or moves it to REQUEST_AWAITS_LEADER or
      * REQUEST_AWAITS_CHANGE. */
     void (*change_members)(struct server *server, struct server_request *request);
@@ -45,7 +38,8 @@ struct request_hooks {
                                raft_index commit);
     /* Returns true while linearizable reads must wait. */
     bool (*holds_reads)(struct server *server);
-    /* Finishes a read, moves it to another state, or leaves it for the next iteration. */
+    /* Begins a read, or the check of a write. Finishes it, moves it to another state, or leaves it for the next
+     * iteration. */
     void (*run_read)(struct server *server, struct server_request *request);
 };
 
@@ -68,6 +62,9 @@ void requests_free(struct server *server);
 void server__await_refusal(struct server *server, struct server_request *request);
 /* Finishes a request early with `status`. A write counts as a failed proposal, since its outcome is unknown. */
 void server__give_up(struct server *server, struct server_request *request, enum status status);
+
+/* dry_run.c: ends the check of a write that is RANGING. The write is then finished, or HELD. */
+void server__dry_run(struct server *server, struct server_request *request);
 
 /* read_index.c */
 /* Called in each turn. server__begin_reads() requests one read index for all reads that have arrived;
@@ -147,6 +144,8 @@ void server__promote_tick(struct server *server);
 
 /* propose.c */
 struct raft_payload *server__encode(struct server *server, struct server_request *request);
+/* Encodes a write, and attaches the entry to it. Fails with STATUS_REQUEST_TOO_LARGE. */
+enum status server__encode_write(struct server *server, struct server_request *request);
 /* Returns the request ID in an entry that server__encode() has made on any member, or 0. */
 uint64_t server__request_id(struct slice entry);
 /* Returns the request ID in an encoded ConfChange, or 0. */

@@ -39,21 +39,11 @@ void server__begin_read(struct server *server, struct server_request *request,
 /* Appends a request that has become RANGING to its lane. */
 void server__enter_lane(struct server *server, struct server_request *request);
 
-/* held.c */
-/* Takes a write whose entry is attached. */
-void server__propose_or_hold(struct server *server, struct server_request *request);
-/* Checks a write that is RANGING, and so has reached its read index. */
-void server__check_held(struct server *server, struct server_request *request);
-/* Proposes the writes that no longer wait for a check. */
-void server__release_held(struct server *server);
+/* submit.c: serves a request that has passed its gates after a wait; `ctx` is the server. */
+void server__on_gates_passed(void *ctx, struct gate_entry *entry);
+
 /* reconfig_check.c: checks the waiting membership changes again, until one is proposed. */
 void server__resume_changes(struct server *server);
-/* Removes the request from the held writes, if it is among them. */
-void server__end_hold(struct server *server, struct server_request *request);
-
-/* propose.c: `payload` is the result of server__encode(). */
-bool server__is_too_large(const struct server *server, const struct server_request *request,
-                          const struct raft_payload *payload);
 
 /* resubmit.c */
 struct resubmission {
@@ -67,16 +57,15 @@ struct resubmission {
 
 struct requests {
     struct request_hooks hooks;
+    struct gate_queue gates;
     struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of arrival */
     struct map proposed;  /* proposed writes by ID; unused in a single-member cluster */
-    mono_ns submitted_at; /* when the last request was submitted */
+    mono_ns submitted_at; /* when the last request passed its gates */
     struct read_attempts read_attempts; /* for the requests in AWAITS_READ_INDEX */
 
     struct list lanes[READ_LANES]; /* the requests that are RANGING, by their connection */
     uint64_t busy_lanes;           /* bit i is set if lane i may have requests */
     unsigned next_lane;
-    struct list held[READ_LANES]; /* the held writes, by their connection and in their order */
-    uint64_t held_lanes;          /* bit i is set if held[i] may have requests */
     struct resubmission resubmission;
 
     struct list lease_forward_queue; /* lease requests that wait to be sent to the leader */

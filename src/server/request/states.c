@@ -4,7 +4,7 @@
  *   LOCAL -> RANGING, WORKING, AWAITS_LEASE or AWAITS_LEADER   this member's state
  *   ASKING -> AWAITS_READ_INDEX -> CONFIRMED -> the same       linearizable reads
  *   PROPOSED -> WORKING or REMOVING                            writes
- *   ASKING -> ... -> RANGING -> HELD -> PROPOSED               writes that held.c checks first
+ *   ASKING -> ... -> RANGING -> HELD -> PROPOSED               writes that GATE_READ_INDEX holds
  *   AWAITS_CHANGE -> PROPOSED                                  membership changes, one at a time
  *   AWAITS_LEADER -> ASKING -> ...                             membership changes that the leader makes
  *

@@ -1,83 +1,35 @@
-/* The entry point of requests: a write is proposed, held (held.c) or refused, and a read is queued (queue.c). */
+/* The entry point of requests. Each descends through its gates (server/gates.h). Then a write is proposed, and a read
+ * is queued (queue.c). */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
 #include "codec/proto/pb.h"
 
-/* Admits and encodes a write, and passes it on to be proposed (held.c). Finishes it if it is refused. */
-static void propose(struct server *server, struct server_request *request)
-{
-    enum status status = server->requests->hooks.admit_write(server, request);
-    struct raft_payload *payload = status == STATUS_OK ? server__encode(server, request) : NULL;
-    if (status == STATUS_OK && server__is_too_large(server, request, payload)) {
-        status = STATUS_REQUEST_TOO_LARGE;
-    }
-    if (status != STATUS_OK) {
-        raft_payload_unref(&payload);
-        server__finish(server, request, status);
-        return;
-    }
-    server__attach(server, request, payload);
-    server__propose_or_hold(server, request);
-}
+static constexpr unsigned READ_GATES = GATE_BIT(GATE_ADMISSION);
+static constexpr unsigned WRITE_GATES =
+    READ_GATES | GATE_BIT(GATE_READ_INDEX) | GATE_BIT(GATE_MEMBER_STATUS);
 
 /* Compatibility: a write that times out or is canceled is a failed proposal, also if it was held, because upstream
  * would have proposed it. One that is rejected is not. */
 void server__give_up(struct server *server, struct server_request *request, enum status status)
 {
-    if (request->state == REQUEST_PROPOSED || request->state == REQUEST_AWAITS_CHANGE ||
-        !list_empty(&request->held_link)) {
+    bool is_held = gate_entry_is_waiting(&request->gate_entry) && request->state != REQUEST_NEW;
+    if (request->state == REQUEST_PROPOSED || request->state == REQUEST_AWAITS_CHANGE || is_held) {
         server_metrics_proposal_failed(server->metrics);
     }
     server__finish(server, request, status);
 }
 
-/* Returns true if a failed permission check is ignored for now, because it is repeated after a read index (for
- * writes, see held.c). This member may not have applied a grant that another one has acknowledged. A client without
- * a user is refused immediately. */
-static bool defers_denial(const struct server_request *request, enum status status)
+/* Dispatches a request that has passed its gates, according to the `way` of its type. */
+static inline void dispatch(struct server *server, struct server_request *request,
+                            enum request_way way)
 {
-    if (status == STATUS_USER_EMPTY || request_changes_members(request->kind) ||
-        PLANTED(refuse_early)) {
-        return false;
-    }
-    return request_is_write(request->kind) ? permit_entry_is_enough(request->kind)
-                                           : !request->is_serializable;
-}
-
-/* Returns true if the permission check is skipped here, because it depends on the keys in the message. That may be
- * costly, and the input phase has no budget. The check is made anyway when the request runs. */
-static bool defers_permission_check(struct server *server, const struct server_request *request)
-{
-    return request->who.user.len > 0 && request->who.auth_revision != 0 &&
-           request_type(request->kind)->needs != NULL && !PLANTED(refuse_early) &&
-           !server->requests->hooks.is_fenced(server);
-}
-
-/* Returns the error that applies to a request of any kind, or STATUS_OK. */
-static enum status check_request(struct server *server, const struct server_request *request)
-{
-    if (server->is_stopping) {
-        return STATUS_STOPPED;
-    }
-    enum status permission =
-        request->is_forwarded || defers_permission_check(server, request)
-            ? STATUS_OK
-            : permit_request(server->machine, &request->who, request->kind, request->message);
-    if (permission != STATUS_OK && !defers_denial(request, permission)) {
-        return permission;
-    }
-    return server->requests->hooks.is_fenced(server) && !request_type(request->kind)->is_for_fenced
-               ? STATUS_FENCED
-               : STATUS_OK;
-}
-
-/* Dispatches the request according to the `way` of its type. */
-static void dispatch(struct server *server, struct server_request *request)
-{
-    switch (request_type(request->kind)->way) {
+    server->requests->submitted_at = loop_now(server->loop);
+    switch (way) {
     case REQUEST_BY_LOG:
-        propose(server, request);
+        ASSERT(request->attachment != NULL);
+        server__move(server, request, REQUEST_PROPOSED);
+        node_propose_request(server->node, request->attachment, request->flow);
         return;
     case REQUEST_BY_MEMBERSHIP:
         server->requests->hooks.change_members(server, request);
@@ -100,13 +52,19 @@ static void dispatch(struct server *server, struct server_request *request)
     }
 }
 
+void server__on_gates_passed(void *ctx, struct gate_entry *entry)
+{
+    struct server_request *request = gate_request(entry);
+    dispatch(ctx, request, request_type(request->kind)->way);
+    server__kick(ctx);
+}
+
 /* Initializes the server's fields of a request, which may have been submitted before. */
 static void reset(struct server_request *request)
 {
     ASSERT(request->done != NULL);
     ASSERT(request->arena != NULL);
     list_init(&request->link);
-    list_init(&request->held_link);
     request->attachment = NULL;
     request->by_id.hash = 0;
     request->read = NULL;
@@ -127,6 +85,7 @@ static void reset(struct server_request *request)
 void server_reject(struct server *server, struct server_request *request, enum status status)
 {
     ASSERT(status != STATUS_OK);
+    ASSERT(!gate_entry_is_waiting(&request->gate_entry) || request->state == REQUEST_NEW);
     reset(request);
     server__finish(server, request, status);
     server__kick(server);
@@ -135,21 +94,26 @@ void server_reject(struct server *server, struct server_request *request, enum s
 void server__await_refusal(struct server *server, struct server_request *request)
 {
     ASSERT(request->may_refuse != NULL);
+    gate_queue_remove(&request->gate_entry);
     reset(request);
     server__move(server, request, REQUEST_REFUSING);
 }
 
-void server_submit(struct server *server, struct server_request *request)
+void server_submit_through(struct server *server, struct server_request *request,
+                           unsigned limit_gates)
 {
+    enum request_way way = request_type(request->kind)->way;
+    unsigned gates = limit_gates | (way == REQUEST_BY_LOG ? WRITE_GATES : READ_GATES);
     reset(request);
-    server->requests->submitted_at = loop_now(server->loop);
-    enum status status = check_request(server, request);
-    if (status == STATUS_OK) {
-        dispatch(server, request);
-    } else {
-        server__finish(server, request, status);
+    if (gate_queue_enter(&server->requests->gates, &request->gate_entry, gates) == GATE_PASS) {
+        dispatch(server, request, way);
     }
     server__kick(server); /* The request may arrive after this turn's step phase. */
+}
+
+void server_submit(struct server *server, struct server_request *request)
+{
+    server_submit_through(server, request, 0);
 }
 
 void server_submit_own(struct server *server, struct server_request *request)
@@ -160,6 +124,11 @@ void server_submit_own(struct server *server, struct server_request *request)
         request->encoded = pb_encode_arena(request->message, request->arena);
     }
     server_submit(server, request);
+}
+
+bool server_request_is_delayed(const struct server_request *request)
+{
+    return gate_entry_is_waiting(&request->gate_entry) && request->state == REQUEST_NEW;
 }
 
 bool server_request_is_revocable(const struct server_request *request)
@@ -175,6 +144,9 @@ void server_cancel(struct server *server, struct server_request *request, enum s
     if (request->state == REQUEST_WORKING) {
         server__abandon_rows(request, why);
         return;
+    }
+    if (server_request_is_delayed(request)) {
+        request->started = loop_now(server->loop); /* The server's metrics exclude the delay. */
     }
     server__give_up(server, request, why);
 }

@@ -39,19 +39,15 @@ static void time_out_state(struct server *server, enum request_state state)
     }
 }
 
-/* Times out the writes that held.c holds. They do so in every state, also in those in which a read would continue to
- * wait. */
-static void time_out_held(struct server *server)
+/* Times out a write that waits at a gate of the server. It does so in every state, also in those in which a read would
+ * continue to wait. */
+static void time_out_held(void *ctx, struct gate_entry *entry)
 {
+    struct server *server = ctx;
+    struct server_request *request = gate_request(entry);
     mono_ns timeout_ns = (mono_ns)config_request_timeout_ns(server->config);
-    for (uint64_t lanes = server->requests->held_lanes; lanes != 0; lanes &= lanes - 1) {
-        LIST_FOR_EACH (&server->requests->held[__builtin_ctzll(lanes)], link) {
-            struct server_request *request = CONTAINER_OF(link, struct server_request, held_link);
-            if (loop_now(server->loop) - request->started < timeout_ns) {
-                break;
-            }
-            server__give_up(server, request, timeout_status(server, request));
-        }
+    if (loop_now(server->loop) - request->started >= timeout_ns) {
+        server__give_up(server, request, timeout_status(server, request));
     }
 }
 
@@ -98,6 +94,7 @@ void server__time_out(struct server *server)
                  "timed out waiting for read index response (local node might have slow network)",
                  log_duration("timeout", config_request_timeout_ns(server->config)));
     }
-    time_out_held(server);
+    gate_queue_visit(server_gates(server), GATE_READ_INDEX, time_out_held);
+    gate_queue_visit(server_gates(server), GATE_MEMBER_STATUS, time_out_held);
     server__promote_tick(server);
 }

@@ -1,12 +1,13 @@
-/* Admission control: decides whether a write may be proposed, and whether a starting member may serve clients.
+/* Admission control: the server's own gates (server/gates.h), and whether a starting member may serve clients.
  *
  * check_write() refuses a write if another member's release could not apply it, if applying lags too far, or if
  * memory, the quota or the disk is exhausted. The memory limit is either --max-memory-bytes, which also bounds the
  * key index and the leases, or derived from the cgroup (`is_derived`), which does not (net/server/memory_bounds.h).
  *
- * server__request_hooks connects the request path to these checks and to the background tasks. */
+ * server__request_hooks connects reads and membership changes to the later layers. */
 #include "server/runtime/runtime.h"
 
+#include "base/planted.h"
 #include "codec/proto/pb.h"
 #include "net/server/admission.h"
 #include "server/background/integrity/integrity.h"
@@ -20,6 +21,8 @@
 #include "state/rule.h"
 
 #define COMPACTION_TXN_BYTES_MAX 256
+
+/* ---- resources ------------------------------------------------------------------------------- */
 
 /* Returns true if the request puts a rule: a limit or a quota. Like a delete, it may use the disk and memory
  * reserves, because it stops the client that consumes them. */
@@ -162,14 +165,161 @@ static enum status admit_write(struct server *server, struct server_request *req
     return status;
 }
 
+/* ---- GATE_ADMISSION -------------------------------------------------------------------------- */
+
+/* Returns true if a denial is ignored on arrival, because the permissions are checked after a read index. This member
+ * may not have applied a grant that another one has acknowledged. */
+static bool defers_denial(const struct server_request *request)
+{
+    if (request_changes_members(request->kind) || PLANTED(refuse_early)) {
+        return false;
+    }
+    return request_is_write(request->kind) ? permit_entry_is_enough(request->kind)
+                                           : !request->is_serializable;
+}
+
+/* Checks the permissions as far as a request can be refused on arrival. A client without credentials always can. */
+static enum status permit_on_arrival(struct server *server, const struct server_request *request)
+{
+    if (!auth_is_enabled(server->machine->auth) || request->is_forwarded) {
+        return STATUS_OK;
+    }
+    bool has_credentials = request->who.user.len > 0 && request->who.auth_revision != 0;
+    /* A check of the keys in the message may be costly, and the input phase has no budget. That check is made anyway
+     * when the request runs, which it does not on a fenced member. */
+    bool defers_keys = request_type(request->kind)->needs != NULL && !PLANTED(refuse_early) &&
+                       !server_is_fenced(server);
+    if (has_credentials && (defers_keys || defers_denial(request))) {
+        return STATUS_OK;
+    }
+    enum status status =
+        permit_request(server->machine, &request->who, request->kind, request->message);
+    return status != STATUS_USER_EMPTY && defers_denial(request) ? STATUS_OK : status;
+}
+
+/* Returns the error that applies to a request of any kind, or STATUS_OK. */
+static enum status check_request(struct server *server, const struct server_request *request)
+{
+    enum status status = server->is_stopping ? STATUS_STOPPED : permit_on_arrival(server, request);
+    if (status == STATUS_OK && server_is_fenced(server) &&
+        !request_type(request->kind)->is_for_fenced) {
+        return STATUS_FENCED;
+    }
+    return status;
+}
+
+/* Admits and encodes a write. If it may have to be refused, its read index is requested now, and not when it reaches
+ * the head of its lane. So pipelined writes share one round trip. Inlining it would slow reads down. */
+[[gnu::noinline]] static enum status prepare_write(struct server *server,
+                                                   struct server_request *request)
+{
+    enum status status = admit_write(server, request);
+    if (status == STATUS_OK) {
+        status = server__encode_write(server, request);
+    }
+    if (status == STATUS_OK &&
+        (!precheck_passes(server->machine, &request->who, request->kind, request->message) ||
+         admission_depends_on_keys(server, request))) {
+        server__move(server, request, REQUEST_ASKING);
+    }
+    return status;
+}
+
+static enum gate_verdict admission_poll(void *ctx, struct gate_entry *entry)
+{
+    struct server *server = ctx;
+    struct server_request *request = gate_request(entry);
+    ASSERT(request->state == REQUEST_NEW);
+    enum status status = check_request(server, request);
+    if (status == STATUS_OK && request_is_write(request->kind)) {
+        status = prepare_write(server, request);
+    }
+    if (status != STATUS_OK) {
+        server__finish(server, request, status);
+        return GATE_REJECT;
+    }
+    return GATE_PASS;
+}
+
+/* ---- GATE_READ_INDEX and GATE_MEMBER_STATUS -------------------------------------------------- */
+
+/* A write that this member may have to refuse (server/request/precheck.h) is checked like a linearizable read, so a
+ * refusal is never based on stale state, and leaves no entry:
+ *
+ *   1. It waits for a read index (state ASKING and those that follow).
+ *   2. server__check_held() checks it (state RANGING).
+ *   3. It is HELD until it has passed both gates. A write that needs no check begins here, if it has to wait.
+ *
+ * --max-request-bytes-in-flight and the request timeout (server/request/timeout.c) bound what these gates hold. */
+
+void server__check_held(struct server *server, struct server_request *request)
+{
+    ASSERT(gate_entry_is_waiting(&request->gate_entry));
+    enum status status =
+        precheck_refusal(server->machine, &request->who, request->kind, request->message);
+    if (status == STATUS_OK && admission_depends_on_keys(server, request)) {
+        status = admit_write(server, request);
+    }
+    if (status == STATUS_OK) {
+        server__dry_run(server, request);
+    } else {
+        server__finish(server, request, status);
+    }
+}
+
+static enum gate_verdict read_index_poll(void *, struct gate_entry *entry)
+{
+    enum request_state state = gate_request(entry)->state;
+    return state == REQUEST_NEW || state == REQUEST_HELD ? GATE_PASS : GATE_HOLD;
+}
+
+/* All users of a connection share the lane, because one client's user changes when authentication is enabled or
+ * disabled. They delay each other by no more than a check. */
+static uint64_t connection_lane(const struct gate_entry *entry)
+{
+    return CONTAINER_OF_CONST(entry, struct server_request, gate_entry)->flow.connection;
+}
+
+static enum gate_verdict member_status_poll(void *ctx, struct gate_entry *)
+{
+    return member_status_may(ctx, MAY_PROPOSE) ? GATE_PASS : GATE_HOLD;
+}
+
+/* All writes share the lane. server/request/timeout.c relies on proposals being about in the order of their arrival,
+ * also after a long wait. */
+static uint64_t member_lane(const struct gate_entry *)
+{
+    return 0;
+}
+
+static void hold_write(void *ctx, struct gate_entry *entry)
+{
+    struct server_request *request = gate_request(entry);
+    ASSERT(request->attachment != NULL);
+    if (request->state == REQUEST_NEW) {
+        server__move(ctx, request, REQUEST_HELD);
+    }
+}
+
+void server__resume_writes(struct server *server)
+{
+    struct gate_entry *head = gate_queue_first_head(server_gates(server), GATE_MEMBER_STATUS);
+    if (head != NULL) {
+        gate_queue_poll(head);
+    }
+}
+
+const struct gate server__gates[GATE_COUNT] = {
+    [GATE_ADMISSION] = {.poll = admission_poll},
+    [GATE_READ_INDEX] = {.poll = read_index_poll, .lane = connection_lane, .join = hold_write},
+    [GATE_MEMBER_STATUS] = {.poll = member_status_poll, .lane = member_lane, .join = hold_write},
+};
+
+/* ---- hooks and startup ----------------------------------------------------------------------- */
+
 static bool consume_read_index(struct server *server, raft_index index, struct slice context)
 {
     return timekeeper_read_index(server, index, context) || lease_desk_read_index(server, context);
-}
-
-static bool holds_writes(const struct server *server)
-{
-    return !member_status_may(server, MAY_PROPOSE);
 }
 
 static bool is_out_of_space(const struct server *server, raft_id id)
@@ -179,10 +329,6 @@ static bool is_out_of_space(const struct server *server, raft_id id)
 
 const struct request_hooks server__request_hooks = {
     .is_out_of_space = is_out_of_space,
-    .is_fenced = server_is_fenced,
-    .admit_write = admit_write,
-    .admission_depends_on_keys = admission_depends_on_keys,
-    .holds_writes = holds_writes,
     .change_members = server__change_members,
     .consume_read_index = consume_read_index,
     .rejects_read_index = divergence_rejects_read_index,

@@ -257,6 +257,10 @@ bool server__can_run_read(enum request_kind kind)
 void server__run_read(struct server *server, struct server_request *request)
 {
     enum status status = STATUS_OK;
+    if (request_is_write(request->kind)) {
+        server__check_held(server, request);
+        return;
+    }
     ASSERT(server__can_run_read(request->kind));
     if (request->began_at == 0) {
         request->began_at = loop_now(server->loop);

@@ -31,6 +31,12 @@ struct node_hooks server__node_hooks(struct server *server);
 
 /* admission.c */
 extern const struct request_hooks server__request_hooks;
+/* The gates from GATE_ADMISSION on; the earlier rows are empty. */
+extern const struct gate server__gates[GATE_COUNT];
+/* Begins the check of a write that GATE_READ_INDEX holds, once its read index is applied. */
+void server__check_held(struct server *server, struct server_request *request);
+/* Polls GATE_MEMBER_STATUS. Call it once per event-loop iteration. */
+void server__resume_writes(struct server *server);
 /* Passes the size of the key index and the leases to the admission control, once per event-loop iteration. */
 void server__report_stored(struct server *server);
 

@@ -60,6 +60,7 @@ static void on_persist(struct hook *hook)
     server__report_stored(server);
     background_turn(server);
     server__run_reads(server);
+    server__resume_writes(server);
     server__charge(server, NULL);
     background_turn_late(server);
     server__call_done(server);
@@ -150,6 +151,9 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
     server->runtime = NEW(struct runtime);
     server->runtime->server = server;
     requests_open(server, &server__request_hooks);
+    for (enum request_gate id = GATE_ADMISSION; id < GATE_COUNT; id++) {
+        gate_queue_set(server_gates(server), id, &server__gates[id]);
+    }
     background_open(server);
     server->machine = new_machine(server);
     server->metrics = server_metrics_new(server);
