@@ -2,6 +2,7 @@
 #include "limits_fixture.h"
 
 #include "client/watcher.h"
+#include "server/gates.h"
 
 #include "lock.pb-c.h"
 
@@ -189,6 +190,50 @@ TEST(limit_delays, a_shutdown_serves_delayed_requests_without_waiting)
     drain(w);
     assert_true(sim_now(w->cluster.sim) - began < NS_PER_SEC);
     assert_int_equal(w->served, 200);
+    world_close(w);
+}
+
+static bool waits_for_tenant_window(struct world *w)
+{
+    const struct gate_queue *gates = server_gates(cluster_server(&w->cluster, 0));
+    return gate_queue_first_head(gates, GATE_TENANT_WINDOW) != nullptr;
+}
+
+/* A put with ignore_value counts as the largest request, so 50 fill the windows. Each is followed by one without a
+ * tenant. */
+static void overfill_tenant_window(struct world *w, unsigned pairs)
+{
+    Etcdserverpb__PutRequest *large = put_of(w, "t/k", 0);
+    large->ignore_value = true;
+    for (unsigned i = 0; i < pairs; i++) {
+        start(w, METHOD_PUT, large);
+        start(w, METHOD_PUT, put_of(w, arena_printf(&w->arena, "u/%03u", i), 1));
+    }
+    cluster_run(&w->cluster, 20 * NS_PER_MS);
+    assert_true(waits_for_tenant_window(w));
+}
+
+TEST(limit_delays, writes_keep_their_order_at_a_full_tenant_window_and_can_be_canceled_there)
+{
+    enum { PAIRS = 100 };
+    struct world *w = world_open(1, 3);
+    set_rule(w, "quota/t/", "{\"max_bytes\":100000000}");
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "t/k", 1)), GRPC_OK);
+    for (unsigned i = 0; i < 3; i++) {
+        cluster_shape(&w->cluster, i, 25 * NS_PER_MS, 0);
+    }
+    overfill_tenant_window(w, PAIRS);
+    drain(w);
+    const Etcdserverpb__RangeResponse *all = list_of(w, "u/");
+    assert_int_equal(all->n_kvs, PAIRS);
+    for (size_t i = 1; i < PAIRS; i++) {
+        assert_int_equal(all->kvs[i]->mod_revision, all->kvs[i - 1]->mod_revision + 2);
+    }
+    overfill_tenant_window(w, PAIRS);
+    reconnect(w, (struct client_options){0});
+    assert_false(waits_for_tenant_window(w));
+    cluster_run(&w->cluster, NS_PER_SEC);
+    assert_int_equal(list_of(w, "u/")->kvs[PAIRS - 1]->version, 1);
     world_close(w);
 }
 
