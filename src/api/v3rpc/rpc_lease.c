@@ -115,7 +115,7 @@ static void keep_alive_free(struct rpc_stream *rpc)
 }
 
 static const struct rpc_stream_type keep_alive_type = {.end = cancel_renewals,
-                                                       .free = keep_alive_free};
+                                                       .destroy = keep_alive_free};
 
 /* ---- answers --------------------------------------------------------------------------------- */
 

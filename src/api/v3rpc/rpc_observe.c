@@ -48,7 +48,7 @@ static void observer_free(struct rpc_stream *stream)
     mem_free(o);
 }
 
-static const struct rpc_stream_type observer_type = {.end = observer_end, .free = observer_free};
+static const struct rpc_stream_type observer_type = {.end = observer_end, .destroy = observer_free};
 
 /* Compatibility: a client that may not read the election sees the stream end without
  * an error. */

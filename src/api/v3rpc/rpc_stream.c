@@ -9,7 +9,7 @@ static void free_ended_streams(struct task *task)
         struct rpc_stream *stream = CONTAINER_OF(list_pop(&ended->list), struct rpc_stream, link);
         ASSERT(!rpc_stream_is_open(stream));
         ASSERT(stream->pending_requests == 0);
-        stream->type->free(stream);
+        stream->type->destroy(stream);
     }
 }
 

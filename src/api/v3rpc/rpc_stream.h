@@ -24,7 +24,7 @@ struct rpc_stream_type {
     /* Stops the stream's own timers and cancels its requests. It has ended. */
     void (*end)(struct rpc_stream *stream);
     /* Frees the structure that embeds the stream. */
-    void (*free)(struct rpc_stream *stream);
+    void (*destroy)(struct rpc_stream *stream);
     /* Called when the permission of rpc_stream_require() is lost. nullptr ends the stream with guard.status. */
     void (*revoked)(struct rpc_stream *stream);
 };

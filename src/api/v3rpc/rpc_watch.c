@@ -142,7 +142,7 @@ static void watch_call_revoked(struct rpc_stream *stream)
 
 static const struct rpc_stream_type watch_call_type = {
     .end = watch_call_end,
-    .free = watch_call_free,
+    .destroy = watch_call_free,
     .revoked = watch_call_revoked,
 };
 
