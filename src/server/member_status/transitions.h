@@ -136,7 +136,7 @@ struct member_status {
     unsigned findings; /* a set of `enum finding` */
     enum data_origin origin;
     bool began_forced; /* No election had followed a forced new cluster when the process started. */
-    bool is_leader_copy; /* Its database came from a leader, and no majority has confirmed it since. */
+    bool is_leader_copy;              /* Its database is an unconfirmed copy of a leader's. */
     bool followed_conflicting_leader; /* That leader's history conflicts with this member's. */
     /* Since its start, it has neither caught up with a leader nor found that there is none. */
     bool is_catching_up;
