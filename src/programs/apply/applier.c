@@ -3,7 +3,8 @@
  *     pass          changes           transaction
  *     READ          all               reads the keys
  *     PERMISSIONS   all               deletes them, with guards that cannot hold. The server checks permissions
- *                                     regardless; puts would be subject to quotas too.
+ *                                     regardless; puts would be subject to quotas too. A key with a lease gets an
+ *                                     empty put, because that needs permission for the lease's other keys as well.
  *     LARGEST       the largest put   the put with such a guard, to detect a low request limit or a full database
  *     WRITE         part by part      the changes with their guards. If one fails, the keys are read to find the
  *                                     conflict, and the transaction is sent again.
@@ -20,8 +21,6 @@
 constexpr int64_t IMPOSSIBLE_REVISION = 1;
 /* A batch may be retried this often, plus once per change, before the write fails. */
 constexpr size_t CONFLICTS_MAX = 20;
-/* No usable --max-request-bytes rejects a smaller put. */
-constexpr size_t PROBE_BYTES_MIN = 1024;
 
 enum pass : uint8_t { PASS_READ, PASS_PERMISSIONS, PASS_LARGEST, PASS_WRITE };
 
@@ -96,8 +95,7 @@ static void start_pass(struct applier *applier, enum pass pass)
     if (at->is_by_parts) {
         memcpy(at->total, plan->part_counts, sizeof(at->total));
     } else if (pass == PASS_LARGEST) {
-        /* A staged plan may begin with a deletion, which even a full database accepts. */
-        at->total[0] = plan->largest_bytes >= (plan->is_staged ? 1 : PROBE_BYTES_MIN);
+        at->total[0] = plan->largest_bytes > 0;
     } else if (pass != PASS_PERMISSIONS || !applier->has_all_permissions) {
         at->total[0] = plan->spool.count;
     }
@@ -209,7 +207,8 @@ static Etcdserverpb__RequestOp *new_op(struct arena *arena, const struct positio
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
         op->request_range = pb_new(arena, &etcdserverpb__range_request__descriptor);
         op->request_range->key = pb_binary(change->key);
-    } else if (change->action == PLAN_DELETE || at->pass == PASS_PERMISSIONS) {
+    } else if (change->action == PLAN_DELETE ||
+               (at->pass == PASS_PERMISSIONS && change->lease == 0)) {
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
         op->request_delete_range = pb_new(arena, &etcdserverpb__delete_range_request__descriptor);
         op->request_delete_range->key = pb_binary(change->key);
@@ -217,7 +216,8 @@ static Etcdserverpb__RequestOp *new_op(struct arena *arena, const struct positio
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
         op->request_put = pb_new(arena, &etcdserverpb__put_request__descriptor);
         op->request_put->key = pb_binary(change->key);
-        op->request_put->value = pb_binary(change->value);
+        op->request_put->value =
+            pb_binary(at->pass == PASS_PERMISSIONS ? SLICE_EMPTY : change->value);
         op->request_put->lease = change->lease;
         op->request_put->ignore_lease = change->action == PLAN_UPDATE && change->lease == 0;
     }
@@ -401,8 +401,8 @@ static const char *handle_error(struct applier *applier, const struct client_res
         advance(applier, error == nullptr, false);
         return error;
     }
-    if (is_over_quota && at->pass == PASS_LARGEST) {
-        advance(applier, 1, false); /* Other changes may free the space. */
+    if (is_over_quota && at->pass != PASS_WRITE) {
+        advance(applier, at->txn_len, false); /* Other changes may free the space. */
         return nullptr;
     }
     if (is_over_quota && switch_to_deletions(applier)) {

@@ -7,10 +7,9 @@
 #include <inttypes.h>
 
 struct usage {
-    int64_t used;   /* before the plan */
-    int64_t growth; /* by all of its changes; may be negative */
-    bool
-        has_growing; /* Some change adds to it. A prefix that is over its quota accepts no such change. */
+    int64_t used;     /* before the plan */
+    int64_t growth;   /* by all of its changes; may be negative */
+    bool has_growing; /* Some change adds to it. */
 };
 
 struct forecast {
@@ -35,16 +34,14 @@ static bool add_to_forecasts(void *ctx, const struct plan_change *change)
     return true;
 }
 
-/* Checks a bound only if the plan adds to it, as a member does: by the sum if the plan is one transaction, and
- * otherwise if any single change adds. */
-static FALLIBLE check_bound(const struct plan *plan, const struct rule *rule, enum rule_bound bound,
-                            struct usage usage, struct errbuf *why)
+/* Checks a bound if any single change adds to it. The plan's net growth cannot excuse that: the server's limits may
+ * split even a small plan, and a prefix that stays over its quota would then accept only the deletions. */
+static FALLIBLE check_bound(const struct rule *rule, enum rule_bound bound, struct usage usage,
+                            struct errbuf *why)
 {
-    bool is_atomic = !plan->is_staged && plan->spool.count <= PLAN_TXN_KEYS_MAX &&
-                     spool_end(&plan->spool) <= PLAN_TXN_BYTES_MAX;
-    bool adds = usage.has_growing && (!is_atomic || usage.growth > 0);
     int64_t needed = usage.used + usage.growth;
-    if (!adds || !rule_has(rule, bound) || needed <= 0 || (uint64_t)needed <= rule->max[bound]) {
+    if (!usage.has_growing || !rule_has(rule, bound) || needed <= 0 ||
+        (uint64_t)needed <= rule->max[bound]) {
         return ERR_OK;
     }
     struct buf name = {};
@@ -90,9 +87,9 @@ FALLIBLE quota_forecast(const struct plan *plan, struct slice prefix,
     enum err err = list.len == 0 ? ERR_OK : plan_visit(plan, add_to_forecasts, &list, why);
     for (size_t offset = 0; offset < list.len && err == ERR_OK; offset += sizeof(struct forecast)) {
         const struct forecast *forecast = (void *)(list.data + offset);
-        err = check_bound(plan, &forecast->rule, RULE_MAX_KEYS, forecast->keys, why);
+        err = check_bound(&forecast->rule, RULE_MAX_KEYS, forecast->keys, why);
         if (err == ERR_OK) {
-            err = check_bound(plan, &forecast->rule, RULE_MAX_BYTES, forecast->bytes, why);
+            err = check_bound(&forecast->rule, RULE_MAX_BYTES, forecast->bytes, why);
         }
     }
     buf_fini(&list);

@@ -489,6 +489,18 @@ def under_a_quota_an_import_completes_or_changes_nothing():
 
 
 @test
+def a_prefix_that_would_stay_over_its_quota_loses_no_key_to_a_split_plan():
+    server = Server(flags=["--max-txn-ops=16"]).start()
+    counted(server, lines_of(numbered(b"k/old", 60)))
+    ctl(server, "quota", "set", "k/", "--max-keys=20")
+    before = state(server)
+    for flags in (("--dry-run",), ()):
+        status, report = outcome(server, lines_of(numbered(b"k/new", 50)), *PRUNE, *flags)
+        equal((status, state(server)), (1, before), report)
+    server.stop()
+
+
+@test
 def a_user_changes_nothing_without_every_permission_and_meets_an_unseen_quota():
     server = Server(flags=["--bcrypt-cost=4", "--unsafe-no-fsync"]).start()
     set_state(server, numbered(b"k/old", 200))

@@ -288,6 +288,25 @@ def a_missing_permission_is_found_before_the_first_write():
     contains(error, "permission denied")
     contains(error, "Not applied: 201 of 201")
     equal(ctl(server, "--user=root:r", "get", "app/", "--prefix")[1], "")
+    # A put with a lease also needs permission for the other keys of that lease.
+    ctl(server, "--user=root:r", "role", "grant-permission", "app", "readwrite", "app/", "--prefix")
+    ctl(server, "--user=root:r", "undelete", "app/", "--prefix")
+    lease = ctl(server, "--user=root:r", "lease", "grant", "600")[1].split()[1]
+    for words in (f"put app/z x --lease={lease}", f"put other x --lease={lease}", "del app/ --prefix"):
+        ctl(server, "--user=root:r", *words.split())
+    contains(refused(server, "--user=app:a", "undelete", "app/", "--prefix", "--include-leased"), "Not applied: 201 of 201")
+    server.stop()
+
+
+@test
+def a_full_database_is_found_before_the_first_write():
+    server = Server(flags=["--quota-backend-bytes=300000"]).start()
+    put_all(server, [(f"app/{i:03}", "v") for i in range(200)])
+    delete(server, "app/", True)
+    contains(ctl(server, "put", "large", stdin="x" * 400_000, check=False)[2], "database space exceeded")
+    wait_until(lambda: "NOSPACE" in ctl(server, "alarm", "list")[1], "the alarm")
+    status, result = outcome(server, "undelete", "app/", "--prefix")
+    equal((status, result["unknown"]), (1, 0), result)
     server.stop()
 
 
