@@ -116,6 +116,15 @@ def a_quota_on_all_keys_needs_all_keys_except_in_an_export_of_0_6():
 
 
 @test
+def a_list_that_only_begins_like_json_is_yaml():
+    server = Server().start()
+    equal(apply(server, "[] # nothing yet\n")[0], 0)
+    for i, form in enumerate(('[{"role": "NAME"}]\n# a comment\n', '[{"role": "NAME"},]\n', "[{'role': 'NAME'}]\n", '[{"role": NAME}]\n')):
+        equal(apply(server, form.replace("NAME", f"web{i}"))[0], 0, form)
+    equal(ctl(server, "role", "list")[1].split(), [f"web{i}" for i in range(4)])
+
+
+@test
 def json_and_merge_keys_mean_the_same_as_plain_yaml():
     server = secured()
     text = """- role: !!binary AQ==
@@ -154,7 +163,13 @@ def neither_root_nor_the_caller_is_locked_out():
                             ("- limit: address 127.0.0.0/8\n  connections: 0\n", ()),
                             (f"- user: ops\n  roles: [root]\n  password_hash: $2a$04${'a' * 53}\n", ())):
             refused(server, text, 1, "lock you out", "--max-deletes=9", *flags, user=user)
-    equal(apply(server, "[]\n", "--prune-all", "--max-deletes=1")[0], 0)
+    # Behind a proxy with its own certificate, the cluster may take the command for any user with the role root.
+    for words in ("user add gateway:pw", "user grant-role gateway root"):
+        ctl(server, ROOT, *words.split())
+    text = "- {user: gateway, roles: [root], no_password: true}\n"
+    refused(server, text, 1, "lock you out", "--max-deletes=1", user="--user=")
+    equal(apply(server, text, "--max-deletes=1")[0], 0)
+    equal(apply(server, "[]\n", "--prune-all", "--max-deletes=2")[0], 0)
     closed = "- limit: default\n  requests_per_second: 0\n"
     contains(ctl(Server().start(), "import", "--access", stdin=closed, check=False)[2], "lock you out")
     equal(apply(server, closed)[0], 0, "the default does not apply to root")

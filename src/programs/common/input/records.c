@@ -12,6 +12,7 @@
 #include "programs/common/input/records_priv.h"
 
 #include "base/digest.h"
+#include "codec/json/gojson.h"
 #include "codec/yaml.h"
 #include "programs/common/output/readable.h"
 
@@ -474,18 +475,36 @@ static FALLIBLE look_past(struct records *records, const char *skipped, uint8_t 
     }
 }
 
+/* Reads the whole input, and sets *out if it is one JSON value. */
+static FALLIBLE is_json_document(struct records *records, bool *out, struct errbuf *why)
+{
+    while (!records->input.is_done) {
+        TRY(records__read_more(records, why));
+    }
+    struct slice text = records__rest(records);
+    struct slice value;
+    struct errbuf ignored;
+    *out = gojson_next(&text, &value, &ignored) == ERR_OK &&
+           gojson_next(&text, &value, &ignored) == ERR_EOF;
+    return ERR_OK;
+}
+
 static FALLIBLE detect_format(struct records *records, struct errbuf *why)
 {
     uint8_t first = 0;
     uint8_t inner = 0;
     TRY(look_past(records, " \t\r\n", &first, why));
     TRY(look_past(records, " \t\r\n[{", &inner, why));
+    /* A list in YAML's flow style begins like a JSON array, up to an unquoted name, an anchor or a comment. Keys may
+     * not fit into memory, so their beginning decides. Other input is small enough to check. */
+    bool is_json = !(inner >= 'a' && inner <= 'z') && inner != '&' && inner != '#';
+    if (first == '[' && !records->reads_keys) {
+        TRY(is_json_document(records, &is_json, why));
+    }
+    records->format = first == '{'              ? RECORDS_OBJECTS
+                      : first == '[' && is_json ? RECORDS_ARRAY
+                                                : RECORDS_YAML;
     struct slice text = records__rest(records);
-    /* A list in YAML's flow style begins like a JSON array, up to an unquoted name, an anchor or a comment. */
-    bool is_flow = (inner >= 'a' && inner <= 'z') || inner == '&' || inner == '#';
-    records->format = first == '{'               ? RECORDS_OBJECTS
-                      : first == '[' && !is_flow ? RECORDS_ARRAY
-                                                 : RECORDS_YAML;
     /* Recognize an export by a whole object on the line after the bracket, which neither style of jq prints. */
     records->evidence.is_export =
         slice_starts(text, SLICE("[\n{\"key")) || slice_starts(text, SLICE("[\r\n{\"key"));

@@ -190,6 +190,9 @@ static int remove_password(struct ctl *ctl, const struct access_item *user)
     for (size_t i = 0; code == CTL_OK && i < user->role_count; i++) {
         code = grant_role(ctl, user->name, user->roles[i]);
     }
+    if (code != CTL_OK) {
+        outcome_note(ctl, "that user may be deleted, or lack its roles, until the next import");
+    }
     return code;
 }
 

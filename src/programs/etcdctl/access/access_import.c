@@ -22,6 +22,7 @@ enum action { ACTION_CREATE, ACTION_UPDATE, ACTION_DELETE, ACTION_COUNT };
 struct access_import {
     struct ctl *ctl;
     bool is_dry_run;
+    bool has_logged_in; /* options.caller is certain. A certificate could be replaced by a proxy. */
     struct access_plan_options options;
     struct access file;
     struct access cluster;
@@ -156,6 +157,7 @@ static void identify_caller(struct access_import *import)
     bool has_password = options->username != NULL && options->username[0] != 0 &&
                         options->password != NULL && options->password[0] != 0;
     if (has_token || has_password) {
+        import->has_logged_in = !has_token;
         import->options.is_caller_unknown = has_token;
         import->options.caller = has_token ? SLICE_EMPTY : slice_str(options->username);
     } else if (options->tls.cert_file != NULL && options->tls.cert_file[0] != 0) {
@@ -253,7 +255,10 @@ static const char *reason_to_skip_password(const struct access_import *import,
         return "that could lock you out; change it with `etcdctl user passwd`";
     }
     if (step->op == OP_REMOVE_PASSWORD) {
-        return NULL;
+        /* The user is deleted first. If the cluster takes this command for that user, it could not add it again. */
+        return import->has_logged_in || !access_has_role(step->before, SLICE(ACCESS_ROOT))
+                   ? NULL
+                   : "that could lock you out; log in as another user with --user";
     }
     if (step->before != NULL && step->before->has_no_password) {
         return "the user was created with no_password; delete it first";
