@@ -329,7 +329,6 @@ static bool has_secret(struct http_request *request, void *)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* Sets up TLS if a certificate is given, and otherwise requires a loopback address. */
 /* Without --user, the cluster takes the user's name from the client certificate. The web UI needs it to read its grants. */
 static FALLIBLE read_common_name(struct ui *ui, struct errbuf *why)
 {
@@ -343,6 +342,7 @@ static FALLIBLE read_common_name(struct ui *ui, struct errbuf *why)
     return ERR_OK;
 }
 
+/* Sets up TLS if a certificate is given, and otherwise requires a loopback address. */
 static FALLIBLE open_tls(struct ui *ui, struct errbuf *why)
 {
     const struct ui_options *options = &ui->options;

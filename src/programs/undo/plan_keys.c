@@ -371,7 +371,8 @@ static bool deletions_step(struct undo *undo)
     return undo__fail(
         undo,
         "the keys were deleted at different revisions, so nothing was changed. Choose "
-        "from which deletion on to undo: the missing keys come back as they were just before it%s",
+        "from which deletion on to undo: the missing keys that existed just before it come back as "
+        "they were then%s",
         hole->until == 0 ? ""
         : undo__reads_backup(undo)
             ? arena_printf(&undo->arena,

@@ -193,10 +193,11 @@ export class KeysView {
     editor.focus();
   }
 
-  /** Opens the undo dialog for the key or folder of the panel, which the tree may no longer show, or else for the typed prefix. */
+  /** Opens the undo dialog for the key or folder of the panel, if the typed prefix covers it, or else for that prefix. */
   undo() {
     const { key, isFolder } = parseRoute(location.hash);
-    new UndoDialog({ operation: 'undelete', scope: key === '' || isFolder ? 'prefix' : 'key', key: key || this.prefix, revision: this.revision }, () => this.tree.follower?.refresh());
+    const isOpen = key !== '' && key.startsWith(this.prefix);
+    new UndoDialog({ operation: 'undelete', scope: isOpen && !isFolder ? 'key' : 'prefix', key: isOpen ? key : this.prefix, revision: this.revision }, () => this.tree.follower?.refresh());
   }
 
   onInput() {
