@@ -24,7 +24,6 @@ void server__give_up(struct server *server, struct server_request *request, enum
 static inline void dispatch(struct server *server, struct server_request *request,
                             enum request_way way)
 {
-    server->requests->submitted_at = loop_now(server->loop);
     switch (way) {
     case REQUEST_BY_LOG:
         ASSERT(request->attachment != NULL);
@@ -55,8 +54,10 @@ static inline void dispatch(struct server *server, struct server_request *reques
 void server__on_gates_passed(void *ctx, struct gate_entry *entry)
 {
     struct server_request *request = gate_request(entry);
-    dispatch(ctx, request, request_type(request->kind)->way);
-    server__kick(ctx);
+    struct server *server = ctx;
+    server->requests->submitted_at = loop_now(server->loop);
+    dispatch(server, request, request_type(request->kind)->way);
+    server__kick(server);
 }
 
 /* Initializes the server's fields of a request, which may have been submitted before. */
@@ -105,6 +106,7 @@ void server_submit_through(struct server *server, struct server_request *request
     enum request_way way = request_type(request->kind)->way;
     unsigned gates = limit_gates | (way == REQUEST_BY_LOG ? WRITE_GATES : READ_GATES);
     reset(request);
+    server->requests->submitted_at = loop_now(server->loop);
     if (gate_queue_enter(&server->requests->gates, &request->gate_entry, gates) == GATE_PASS) {
         dispatch(server, request, way);
     }
