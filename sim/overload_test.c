@@ -127,6 +127,17 @@ static void expect_writes_in_order(struct overload *o)
     }
 }
 
+/* Takes the lease that is about to expire before the leader does, and proposes nothing. */
+static void lose_revoke(struct cluster *c)
+{
+    struct server *server = cluster_server(c, c->leader);
+    lease_id id = 0;
+    sim_enter(c->members[c->leader].host);
+    lessor_advance(server->machine->lessor, loop_now(server->loop) + 2 * NS_PER_SEC);
+    assert_int_equal(lessor_expire(server->machine->lessor, 1, &id, 1), 1);
+    sim_leave(c->members[c->leader].host);
+}
+
 static void expect_graceful_overload(struct overload *o)
 {
     struct cluster *c = &o->cluster;
@@ -134,14 +145,16 @@ static void expect_graceful_overload(struct overload *o)
     struct lessor_stats leases;
     raft_term term = cluster_raft(c, c->leader).hard_state.term;
     cluster_grant(c, c->leader, 1, WARM_UP_S + MEASURED_S - 5, &grant);
+    cluster_grant(c, c->leader, 2, WARM_UP_S + 1, &grant);
     cluster_wait_ok(c, &grant);
 
     (void)run_clients(o, WARM_UP_S);
+    lose_revoke(c);
     size_t heap_before = o->heap_max;
     assert_in_range(run_clients(o, MEASURED_S), o->capacity * 7 / 10, o->capacity * 12 / 10);
     assert_in_range(o->heap_max, 0, heap_before * 5 / 4);
     lessor_stats(cluster_server(c, c->leader)->machine->lessor, &leases);
-    assert_int_equal(leases.leases, 0); /* clients have not displaced its revoke */
+    assert_int_equal(leases.leases, 0); /* Clients have displaced neither a revoke nor a retry. */
 
     memset(o->clients, 0, sizeof(o->clients));
     mono_ns dropped_at = sim_now(c->sim);

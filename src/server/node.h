@@ -196,6 +196,9 @@ struct node_stats {
     uint64_t window_cost;   /* the limit of what is in flight: see server/write_window.h */
     /* Proposals of other members that found no room, or waited too long. */
     uint64_t forwarded_dropped;
+    /* The proposals of node_propose_leading() so far, and how many of them, in order, were appended or dropped. */
+    uint64_t leading_added;
+    uint64_t leading_left;
 };
 struct node_stats node_stats(const struct node *node);
 

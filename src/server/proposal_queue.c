@@ -50,6 +50,11 @@ static bool is_forwarded(const struct proposal *proposal)
     return proposal->expires_at != 0;
 }
 
+static bool is_leading(const struct proposal *proposal)
+{
+    return proposal->member == RAFT_NONE && proposal->term != 0;
+}
+
 /* Returns true if a client's proposal has waited for PROPOSAL_STALE_NS. Those of background tasks never become
  * stale, because no client times out. */
 static bool is_stale(const struct proposal *proposal, mono_ns now)
@@ -76,6 +81,7 @@ static void release(struct proposal_queue *queue, struct queued *queued)
     leave_fair_queue(queue, queued);
     list_del(&queued->link);
     queue->count--;
+    queue->leading_left += is_leading(&queued->proposal);
     queue->payload_bytes -= queued->proposal.payload->len;
     raft_payload_unref(&queued->proposal.payload);
     if (queue->spare_count == SPARE_MAX) {
@@ -138,6 +144,7 @@ void proposal_queue_push(struct proposal_queue *queue, const struct proposal *pr
     raft_payload_ref(proposal->payload);
     list_add_tail(&queue->by_age, &queued->link);
     queue->count++;
+    queue->leading_added += is_leading(proposal);
     queue->payload_bytes += proposal->payload->len;
     queue->is_unsorted |= proposal->is_returned;
 }

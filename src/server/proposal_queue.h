@@ -53,6 +53,9 @@ struct proposal_queue {
     size_t count;
     uint64_t payload_bytes;
     uint64_t forwarded_dropped; /* proposals of other members, in total */
+    /* The proposals of node_propose_leading() that have arrived and left, in total. They leave in order. */
+    uint64_t leading_added;
+    uint64_t leading_left;
 
     /* Private. */
     struct list by_age;

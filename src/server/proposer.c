@@ -621,5 +621,7 @@ struct node_stats proposer_stats(const struct proposer *proposer)
 {
     return (struct node_stats){.waiting_bytes = proposal_queue_bytes(&proposer->queue),
                                .window_cost = write_window_limit(&proposer->window),
-                               .forwarded_dropped = proposer->queue.forwarded_dropped};
+                               .forwarded_dropped = proposer->queue.forwarded_dropped,
+                               .leading_added = proposer->queue.leading_added,
+                               .leading_left = proposer->queue.leading_left};
 }

@@ -53,7 +53,9 @@ static inline void lessor_check(const struct lessor *lessor)
     ASSERT(sums.keys + lessor->strays.key_count == lessor->keys.count);
     ASSERT(sums.ending == lessor->stats.ending);
     ASSERT(sums.ending_keys == lessor->ending_keys);
-    ASSERT(sums.of_reign == lessor->due[DUE_END].count);
+    ASSERT(sums.of_reign == lessor->due[DUE_END].count + sums.ending);
+    ASSERT(sums.ending == lessor->retries.count);
+    due__check(&lessor->retries);
     ASSERT(lessor->is_primary || sums.of_reign == 0);
     for (unsigned kind = 0; kind < DUE_KINDS; kind++) {
         due__check(&lessor->due[kind]);

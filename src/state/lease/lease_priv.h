@@ -81,6 +81,8 @@ struct lessor {
     int64_t ttl_min;      /* seconds; applies to deadlines and responses, never to rows */
     size_t touched_parts; /* of this reign: those below have no lease of an older one */
     struct due_heap due[DUE_KINDS];
+    /* The ending leases, each LEASE_RETRY_S after it was last named. They use their slot of DUE_END. */
+    struct due_heap retries;
     uint64_t key_bytes;
     uint64_t changes;
     uint64_t checkpointed;             /* leases whose `left` is above 0 */

@@ -341,6 +341,28 @@ TEST(lease, an_end_that_got_lost_is_named_again)
     teardown(&f);
 }
 
+TEST(lease, an_end_is_named_again_as_soon_as_its_revoke_is_settled_however_late)
+{
+    struct fixture f;
+    lease_id id;
+    setup(&f);
+    lessor_promote(f.lessor, 0);
+    lessor_set_settled(f.lessor, 0);
+    grant(&f, 1, 10);
+    grant(&f, 2, 20);
+    advance(&f, 10 * S);
+    assert_int_equal(expire_all(&f, &id, 1), 1);
+    uint64_t named_at = f.now;
+    advance(&f, 10 * S);
+    assert_int_equal(expire_all(&f, &id, 1), 1);
+    assert_int_equal(id, 2);
+    assert_int_equal(lessor_due(f.lessor), UINT64_MAX);
+    lessor_set_settled(f.lessor, named_at + 1);
+    assert_int_equal(expire_all(&f, &id, 1), 1);
+    assert_int_equal(id, 1);
+    teardown(&f);
+}
+
 TEST(lease, ends_come_by_deadline_then_by_id_as_many_as_the_window_lets)
 {
     struct fixture f;

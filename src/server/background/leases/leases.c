@@ -73,9 +73,11 @@ struct lease_desk {
     bool was_ready;       /* is_ready() then */
     mono_ns paced_until;  /* no slice beyond WINDOW is proposed before this time */
 
-    /* All that this leader proposed before `served_at` has been dropped, or is in the log up to `served_index`. */
-    mono_ns served_at;
-    raft_index served_index;
+    /* What this leader proposed before `marked_at` is dropped or applied once the proposal queue has released
+     * `marked_count` proposals of its own, and the log is then applied up to `marked_index`. */
+    mono_ns marked_at;
+    uint64_t marked_count;
+    raft_index marked_index; /* UINT64_MAX until the queue has released them */
 
     struct read_attempts doubt; /* whose response confirms that this member still leads */
     uint64_t round;             /* number of leadership confirmations started */
@@ -253,7 +255,7 @@ static void lead(struct lease_desk *desk)
         return;
     }
     desk->term = term;
-    desk->served_index = 0;
+    desk->marked_index = 0;
     desk->led_at = loop_now(server->loop);
     desk->doubt.count = 0;
     lessor_demote(server->machine->lessor);
@@ -371,20 +373,25 @@ static void keep_what_is_left(struct lease_desk *desk)
     }
 }
 
-/* Reports to the lessor which revokes are no longer in flight. Only those may be repeated. */
+/* Reports to the lessor which revokes are no longer in flight. Only those may be repeated. It does not wait for an empty
+ * queue, which an overloaded leader never has. */
 static void settle_revokes(struct lease_desk *desk)
 {
     struct server *server = desk->server;
-    if (lessor_ending(server->machine->lessor) == 0 ||
-        server->machine->applied < desk->served_index) {
+    if (lessor_ending(server->machine->lessor) == 0) {
         return;
     }
-    lessor_set_settled(server->machine->lessor, desk->served_at);
-    if (node_pending(server->node) == 0) {
+    struct node_stats stats = node_stats(server->node);
+    if (server->machine->applied >= desk->marked_index) {
+        lessor_set_settled(server->machine->lessor, desk->marked_at);
+        desk->marked_at = loop_now(server->loop);
+        desk->marked_count = stats.leading_added;
+        desk->marked_index = UINT64_MAX;
+    }
+    if (desk->marked_index == UINT64_MAX && stats.leading_left >= desk->marked_count) {
         struct raft_status raft;
         raft_status(node_raft(server->node), &raft);
-        desk->served_at = loop_now(server->loop);
-        desk->served_index = raft.last_index;
+        desk->marked_index = raft.last_index;
     }
 }
 
