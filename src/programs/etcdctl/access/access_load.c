@@ -166,11 +166,12 @@ int access_check_rules(struct ctl *ctl, const struct access *access)
 /* Tries to log in with a random password. *out is one of the three errors that describe the user or the cluster. */
 static int fail_to_log_in(struct ctl *ctl, struct slice name, enum status *out)
 {
-    Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
-    request.name = pb_text_escape(&ctl->arena, name);
-    request.password = arena_printf(&ctl->arena, "%016" PRIx64, env_random_u64(ctl->env));
+    Etcdserverpb__AuthenticateRequest *request =
+        pb_new(&ctl->arena, &etcdserverpb__authenticate_request__descriptor);
+    request->name = pb_text_escape(&ctl->arena, name);
+    request->password = arena_printf(&ctl->arena, "%016" PRIx64, env_random_u64(ctl->env));
     struct ctl_rpc rpc = {
-        .method = METHOD_AUTHENTICATE, .request = &request, .deadline = ctl__deadline(ctl)};
+        .method = METHOD_AUTHENTICATE, .request = request, .deadline = ctl__deadline(ctl)};
     if (ctl__call(ctl, ctl->client, &rpc)) {
         return ctl__fail(ctl, CTL_ERROR, "cannot check how users log in: any password is accepted");
     }
