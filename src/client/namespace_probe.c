@@ -14,6 +14,16 @@ static void on_message(struct grpc_stream *, struct slice, void *)
 {
 }
 
+/* Returns true if the empty key passed validation, which means that a proxy has prefixed it. With authentication a
+ * valid key is denied, because the probe has no token. The text is searched, because a relay may wrap an error in
+ * its own words, and an inconclusive probe makes the endpoint unusable. */
+static bool was_key_valid(const struct grpc_result *result)
+{
+    return result->status == GRPC_OK ||
+           strstr(result->message, status_text(STATUS_PERMISSION_DENIED)) != NULL ||
+           strstr(result->message, status_text(STATUS_USER_EMPTY)) != NULL;
+}
+
 /* Marks the endpoint as up if it has no namespace. Rejects it if it has one, or if the result is inconclusive. */
 static void on_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
@@ -23,11 +33,7 @@ static void on_end(struct grpc_stream *, const struct grpc_result *result, void 
         return; /* The connection reports that itself. */
     }
     bool had_namespace = remote->has_namespace;
-    /* The empty key passes validation only if a proxy has prefixed it. With authentication it is then denied, because
-     * the probe has no token. */
-    enum status type = status_of_text(result->message);
-    remote->has_namespace =
-        result->status == GRPC_OK || type == STATUS_PERMISSION_DENIED || type == STATUS_USER_EMPTY;
+    remote->has_namespace = was_key_valid(result);
     if (remote->has_namespace) {
         if (!had_namespace) {
             LOG_WARN(remote->client->namespace_log,
@@ -35,7 +41,7 @@ static void on_end(struct grpc_stream *, const struct grpc_result *result, void 
                      log_str("endpoint", remote->endpoint.text));
         }
         client__remote_reject(remote, CLIENT_NAMESPACE_ERROR);
-    } else if (type == STATUS_EMPTY_KEY ||
+    } else if (strstr(result->message, status_text(STATUS_EMPTY_KEY)) != NULL ||
                result->status == GRPC_UNIMPLEMENTED) { /* no proxy: all of them have Txn */
         client__remote_up(remote);
     } else {
