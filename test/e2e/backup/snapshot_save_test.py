@@ -390,7 +390,7 @@ def the_backup_service_discards_a_snapshot_that_is_older_than_its_changes():
     server = Server().start()
     with Replay(server) as replay, Backup(replay.url, "--snapshot-interval=1s") as backup:
         replay.gate.set()
-        wait_until(backup.snapshots, "the first snapshot")
+        wait_until(backup.snapshots, lambda: f"the first snapshot\n{backup.said()}")
         ctl(server, "put", "k", "v")
         wait_until(lambda: "it may be outdated" in backup.said(), "a discarded snapshot")
 

@@ -140,7 +140,7 @@ def reads_and_writes_reach_ours_and_go_s_servers() -> None:
         server = Server(binary=binary).start()
         with Ui(endpoint(server), "--write", "--separator", ":") as ui:
             equal(ui.ask("/ui/info")[1] | {"version": ""},
-                  {"write": True, "separator": ":", "endpoints": [endpoint(server)], "user": "", "version": "", "page": 1})
+                  {"write": True, "separator": ":", "endpoints": [endpoint(server)], "user": "", "commonName": "", "version": "", "page": 1})
             lease = ui.ask("/v3/lease/grant", {"TTL": "60"})[1]["ID"]
             equal(ui.ask("/v3/kv/put", {"key": b64(HOSTILE), "value": b64(b"\xff\x00"), "lease": lease})[0], 200)
             _, got = ui.ask("/v3/kv/range", {"key": b64(HOSTILE)})
