@@ -14,7 +14,7 @@ struct status_keeper {
     unsigned contingent;  /* the permissions that a finding can still withdraw */
     /* The database came from a leader, and no majority has confirmed it since. */
     bool is_leader_copy;
-    /* That database is not installed yet, so a verdict still concerns the old one. */
+    /* The leader's database is not installed yet, so a verdict still concerns the old one. */
     bool awaits_leader_copy;
     bool has_safety_copy;    /* safety_copy.c has kept a copy since the data was last consistent. */
     struct state_file *file; /* It stores `state.data`, `is_leader_copy` and `has_safety_copy`. */

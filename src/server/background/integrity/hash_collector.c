@@ -85,7 +85,7 @@ static void end_peer_round(struct hash_collector *collector, enum status status)
 {
     struct hash_round *round = &collector->round;
     if (status == STATUS_FUTURE_REVISION) {
-        /* That is a result: this member has at most the revision before. */
+        /* The error is a result: this member has at most the revision before. */
         round->own_later.revision = round->others[0].revision - 1;
         end_round(collector, STATUS_OK);
         return;
