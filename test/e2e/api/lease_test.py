@@ -279,12 +279,12 @@ def renewals_keep_leases_alive_on_one_stream_in_order():
     idents = list(range(1000, 1050))
     pipelined(leases.client, "/etcdserverpb.Lease/LeaseGrant", [message(f1=2, f2=ident) for ident in idents])
     stream = KeepAlive(leases)
-    for _ in range(6):
+    for pause in (0, *[0.3] * 12):
+        time.sleep(pause)
         for ident in idents:
             stream.ask(ident)
         equal([stream.answer()[:2] for _ in idents], [(ident, 2) for ident in idents])
-        time.sleep(0.6)
-    equal({leases.time(ident)[0] >= 0 for ident in idents}, {True})
+    equal(set(idents) - set(leases.list()), set())
     wait_until(lambda: not set(idents) & set(leases.list()), "all run out unrenewed")
     equal(stream.renew(idents[0]), 0, "the TTL of a lease that is gone")
     equal(stream.close(), [])
