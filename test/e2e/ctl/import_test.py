@@ -266,7 +266,8 @@ def an_interrupted_or_disconnected_import_reports_what_it_applied():
     server = Server().start()
     path = os.path.join(scratch("interrupt"), "keys.json")
     with open(path, "wb") as file:
-        file.write(lines_of({**numbered(b"k/", 600), b"k/0200": b"marked value"}))
+        # The largest put is probed before the first write, so it must not be the marked one.
+        file.write(lines_of({**numbered(b"k/", 600), b"k/0200": b"marked value", b"k/0599": b"x" * 100}))
     started = threading.Event()
     process = None
 
